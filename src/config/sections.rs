@@ -220,7 +220,7 @@ fn raft(section: &Section, faults: &mut Faults) -> RaftConfig {
         let (min, max) = (duration(min)?, duration(max)?);
         (min >= heartbeat * HEARTBEATS_PER_ELECTION && max > min && max <= ELECTION_MAX).then_some((min, max))
     });
-    let cache = reader.number("log_cache_bytes", 32 << 20, 1 << 20..=16 << 30);
+    let cache = reader.number("log_cache_bytes", 2 << 20, 1 << 20..=16 << 30);
     RaftConfig {
         heartbeat,
         election_min,
@@ -312,7 +312,7 @@ fn storage(
     faults: &mut Faults,
 ) -> StorageConfig {
     let mut reader = Reader { section, faults };
-    let cache_bytes = reader.number("cache_bytes", 64 << 20, 8 << 20..=1 << 40);
+    let cache_bytes = reader.number("cache_bytes", 2 << 20, 1 << 20..=1 << 40);
     let is_given = section.get("reserve_bytes").is_some();
     let reserve_bytes = is_given.then(|| reader.number("reserve_bytes", 0, 0..=1 << 50));
     let format = reader.number("format", VERSION.into(), OLDEST.into()..=VERSION.into());

@@ -1,5 +1,8 @@
 //! What makes that last which sled has written: its files and their names.
 //!
+//! sled's own `flush` ends in `sync_file_range`, which covers neither the file's metadata nor the drive's cache, and sled
+//! never syncs the blob files into which it moves pages that outgrow a segment.
+//!
 //! Absent on purpose: when, and what becomes of a failure.
 
 use std::fs::{self, File};

@@ -1,113 +1,132 @@
 //! Rows that follow each other in one value: what sled does for a value costs much the same, however long it is.
 //!
-//! A leaf is stored under the key of its first row, and holds all rows up to the next leaf. Only trees whose rows come roughly in the
-//! order of their keys are kept so: elsewhere each new row would have a whole leaf written again. A row that stands alone, as earlier
+//! A leaf is stored under the key of its first row, and holds all rows up to the next leaf. A row that stands alone, as earlier
 //! versions wrote it, is a leaf of one row, and grows like any other.
 //!
 //! Absent on purpose: what is atomic, and what readers see meanwhile. Both are the storage's.
 
-use std::collections::BTreeMap;
 use std::io;
+use std::iter::Peekable;
 use std::ops::Bound;
 
 use bincode::config;
 use escapement_actors::ports::{Cipher, Tree};
 
 use super::record::{read_record, write_record};
+use super::run::{Change, Run, bytes_of, merge};
 
 /// The first byte of a leaf, two bits away from the versions of a row that stands alone. Its record follows.
 const LEAF: u8 = 12;
+/// The same for a leaf whose rows are compressed with LZ4.
+const COMPRESSED: u8 = 15;
+/// Bytes of changes after which a step ends: sled frees nothing during one.
+const STEP_BYTES: usize = 128 * 1024;
 
 /// A key and its value.
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
-/// Keys, each with its new value; none for a row that goes.
-pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
 /// A row within its leaf: how many bytes its key has in common with the one before, the others, and its value.
 type Packed<'a> = (usize, &'a [u8], &'a [u8]);
 
-/// Bytes of the rows of a full leaf, if a tree is kept in leaves; a longer row has one for itself.
-pub(super) fn leaf_bytes(tree: Tree) -> Option<usize> {
+/// Bytes of the rows of a full leaf; a longer row has one for itself.
+fn leaf_bytes(tree: Tree) -> usize {
     match tree {
-        Tree::Executions | Tree::ExecutionStatuses => Some(4_096),
         // Rows of different tasks come at once, and each has its leaf written again.
-        Tree::TaskExecutions => Some(512),
-        _ => None,
+        Tree::TaskExecutions | Tree::TaskStreams => 2_048,
+        _ => 4_096,
     }
 }
 
-/// A tree whose rows are kept in leaves.
+/// A tree of sled, and the rows in it.
 pub(super) struct Leaves<'a> {
     pub(super) name: Tree,
     pub(super) tree: &'a sled::Tree,
     pub(super) cipher: Option<&'a dyn Cipher>,
-    /// Bytes of the rows of a full one.
-    pub(super) bytes: usize,
+}
+
+/// What takes the place of one leaf.
+pub(super) struct Step {
+    removed: Option<sled::IVec>,
+    leaves: Vec<(sled::IVec, sled::IVec)>,
+    /// Bytes of the rows that were there before.
+    pub(super) rewritten: usize,
 }
 
 impl Leaves<'_> {
     /// The value of a row.
     pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let Some((first, stored)) = self.leaf_of(key)? else { return Ok(None) };
-        let rows = self.open(&first, &stored)?;
-        Ok(rows.into_iter().find(|(found, _)| found == key).map(|(_, value)| value))
+        Ok(self.open(&first, &stored)?.get(key).and_then(|(_, value)| value).map(<[u8]>::to_vec))
     }
 
-    /// Rows from `from` to before `to`, in order, or backwards from the end.
-    pub(super) fn scan(&self, from: &[u8], to: &[u8], limit: usize, reverse: bool) -> io::Result<Vec<Row>> {
+    /// Rows from `from` to before `to`, in order, or backwards from the end, as they are after the changes `newer`: those of the same
+    /// range, in the same order.
+    pub(super) fn scan<'c>(
+        &self,
+        (from, to): (&[u8], &[u8]),
+        limit: usize,
+        reverse: bool,
+        newer: impl Iterator<Item = Change<'c>>,
+    ) -> io::Result<Vec<Row>> {
         // The leaf that begins before `from` may reach into the range.
         let begin = self.leaf_of(from)?.map_or_else(|| from.into(), |(first, _)| first);
         let mut leaves = self.tree.range::<&[u8], _>(&*begin..to);
-        let mut found = Vec::new();
-        while found.len() < limit {
-            let Some(leaf) = (if reverse { leaves.next_back() } else { leaves.next() }) else { break };
-            let (first, stored) = leaf?;
-            let mut rows = self.open(&first, &stored)?;
-            if reverse {
-                rows.reverse();
+        let owned = |(key, value): Change<'_>| (key.to_vec(), value.map(<[u8]>::to_vec));
+        let (mut rows, mut left, mut outcome) = (Run::default(), 0..0, Ok(()));
+        let stored = std::iter::from_fn(|| {
+            while left.is_empty() {
+                let leaf = if reverse { leaves.next_back() } else { leaves.next() }?;
+                let opened = leaf.map_err(Into::into).and_then(|(first, stored)| self.open(&first, &stored));
+                rows = opened.map_err(|error| outcome = Err(error)).ok()?;
+                left = rows.between(from, to);
             }
-            let wanted = rows.into_iter().filter(|(key, _)| (from..to).contains(&key.as_slice()));
-            found.extend(wanted.take(limit - found.len()));
-        }
-        Ok(found)
+            let position = if reverse { left.next_back() } else { left.next() }?;
+            Some(owned(rows.at(position)))
+        });
+        let all = merge(stored.fuse(), newer.map(owned), reverse);
+        let found = all.filter_map(|(key, value)| Some((key, value?))).take(limit).collect();
+        outcome.map(|()| found)
     }
 
-    /// What must be written for some rows to change.
-    pub(super) fn change(&self, changes: Changes) -> io::Result<sled::Batch> {
-        let mut batch = sled::Batch::default();
-        let mut changes = changes.into_iter().peekable();
-        while let Some((key, _)) = changes.peek() {
-            let leaf = self.leaf_of(key)?;
-            let behind = leaf.as_ref().map_or(Bound::Unbounded, |(first, _)| Bound::Excluded(&**first));
-            let next = self.tree.range::<&[u8], _>((behind, Bound::Unbounded)).next().transpose()?;
-            let before = match &leaf {
-                Some((first, stored)) => self.open(first, stored)?,
-                None => Vec::new(),
-            };
-            let end = before.last().map(|(last, _)| last.clone());
-            let mut rows: BTreeMap<_, _> = before.into_iter().collect();
-            let mut is_appended = true;
-            while let Some((key, value)) =
-                changes.next_if(|(key, _)| next.as_ref().is_none_or(|(next, _)| key.as_slice() < &**next))
-            {
-                is_appended &= end.as_ref().is_none_or(|end| key > *end);
-                match value {
-                    Some(value) => drop(rows.insert(key, value)),
-                    None => drop(rows.remove(&key)),
-                }
-            }
-            let leaves = cut(rows.into_iter().collect(), self.bytes, is_appended);
-            if let Some((first, _)) = leaf
-                && leaves.iter().all(|rows| rows[0].0 != *first)
-            {
-                batch.remove(first);
-            }
-            for rows in leaves {
-                batch.insert(rows[0].0.as_slice(), self.seal(&rows)?);
-            }
+    /// Takes the first changes, which concern one leaf; none if there are no more. [Apply](Self::apply) it before the next one.
+    pub(super) fn step<'c>(
+        &self,
+        changes: &mut Peekable<impl Iterator<Item = Change<'c>>>,
+    ) -> io::Result<Option<Step>> {
+        let Some(&(key, _)) = changes.peek() else { return Ok(None) };
+        let leaf = self.leaf_of(key)?;
+        let next =
+            self.tree.range::<&[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().transpose()?;
+        let before =
+            leaf.as_ref().map(|(first, stored)| self.open(first, stored)).transpose()?.unwrap_or_default();
+        let is_appended = before.iter().next_back().is_none_or(|(last, _)| last < key);
+        let (mut taken, mut bytes) = (Vec::new(), 0);
+        while let Some(change) = changes
+            .next_if(|(key, _)| bytes < STEP_BYTES && next.as_ref().is_none_or(|(next, _)| *key < &**next))
+        {
+            bytes += bytes_of(change);
+            taken.push(change);
         }
-        Ok(batch)
+        let rows: Vec<_> =
+            merge(before.iter(), taken.into_iter(), false).filter(|(_, value)| value.is_some()).collect();
+        let leaves = cut(&rows, leaf_bytes(self.name), is_appended)
+            .map(|rows| Ok((rows[0].0.into(), self.seal(rows)?.into())));
+        let leaves = leaves.collect::<io::Result<_>>()?;
+        let removed =
+            leaf.map(|(first, _)| first).filter(|first| rows.first().is_none_or(|(key, _)| *key != &**first));
+        Ok(Some(Step { removed, leaves, rewritten: before.as_bytes().len() }))
+    }
+
+    /// Writes a step, which sled recovers as a whole.
+    pub(super) fn apply(&self, step: Step) -> io::Result<()> {
+        if let (None, [(first, leaf)]) = (&step.removed, step.leaves.as_slice()) {
+            self.tree.insert(first, leaf)?;
+            return Ok(());
+        }
+        let mut batch = sled::Batch::default();
+        step.removed.into_iter().for_each(|first| batch.remove(first));
+        step.leaves.into_iter().for_each(|(first, leaf)| batch.insert(first, leaf));
+        Ok(self.tree.apply_batch(batch)?)
     }
 
     /// The leaf in which a key is, if it is anywhere.
@@ -115,61 +134,69 @@ impl Leaves<'_> {
         Ok(self.tree.range::<&[u8], _>(..=key).next_back().transpose()?)
     }
 
-    fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Vec<Row>> {
-        let record = stored.strip_prefix(&[LEAF]);
-        let content = read_record(self.cipher, self.name, first, record.unwrap_or(stored))?;
-        if record.is_none() {
-            return Ok(vec![(first.to_vec(), content)]);
-        }
+    fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Run> {
+        let read = |record| read_record(self.cipher, self.name, first, record);
+        let content = match stored {
+            [COMPRESSED, record @ ..] => {
+                lz4_flex::decompress_size_prepended(&read(record)?).map_err(io::Error::other)?
+            }
+            [LEAF, record @ ..] => read(record)?,
+            alone => return Ok(Run::sorted(vec![(first, Some(&read(alone)?))])),
+        };
         let (packed, _): (Vec<Packed<'_>>, usize) =
             bincode::borrow_decode_from_slice(&content, config::standard()).map_err(io::Error::other)?;
-        let mut rows: Vec<Row> = Vec::with_capacity(packed.len());
+        let bytes = packed.iter().map(|(shared, rest, value)| shared + rest.len() + value.len()).sum();
+        let (mut rows, mut key) = (Run::with_capacity(packed.len(), bytes), Vec::new());
         for (shared, rest, value) in packed {
-            let before = rows.last().and_then(|(key, _)| key.get(..shared)).unwrap_or_default();
-            rows.push(([before, rest].concat(), value.to_vec()));
+            key.truncate(shared);
+            key.extend_from_slice(rest);
+            rows.push((&key, Some(value)));
         }
         Ok(rows)
     }
 
-    fn seal(&self, rows: &[Row]) -> io::Result<Vec<u8>> {
+    fn seal(&self, rows: &[Change<'_>]) -> io::Result<Vec<u8>> {
         let mut before: &[u8] = &[];
         let packed: Vec<Packed<'_>> = rows
             .iter()
-            .map(|(key, value)| {
+            .map(|&(key, value)| {
                 let shared = before.iter().zip(key).take_while(|(one, other)| one == other).count();
                 before = key;
-                (shared, &key[shared..], value.as_slice())
+                (shared, &key[shared..], value.unwrap_or_default())
             })
             .collect();
         let content = bincode::encode_to_vec(packed, config::standard()).map_err(io::Error::other)?;
-        let mut stored = write_record(self.cipher, self.name, &rows[0].0, &content)?;
-        stored.insert(0, LEAF);
-        Ok(stored)
+        let record =
+            write_record(self.cipher, self.name, rows[0].0, &lz4_flex::compress_prepend_size(&content))?;
+        Ok([&[COMPRESSED], record.as_slice()].concat())
     }
 }
 
 /// Cuts rows into leaves, each with a row at least. Where they were appended, more will be: all but the last one are full. Others are as long
 /// as each other, so that there is room in each.
-fn cut(rows: Vec<Row>, full: usize, is_appended: bool) -> Vec<Vec<Row>> {
-    let bytes = |row: &Row| row.0.len() + row.1.len();
-    let all: usize = rows.iter().map(bytes).sum();
-    let most = if is_appended { full } else { all.div_ceil(all.div_ceil(full).max(1)) };
-    let (mut leaves, mut filled) = (Vec::<Vec<Row>>::new(), 0);
-    for row in rows {
-        filled += bytes(&row);
-        match leaves.last_mut() {
-            Some(leaf) if filled <= most => leaf.push(row),
-            _ => {
-                filled = bytes(&row);
-                leaves.push(vec![row]);
-            }
+fn cut<'r, 'c>(
+    rows: &'r [Change<'c>],
+    full: usize,
+    is_appended: bool,
+) -> impl Iterator<Item = &'r [Change<'c>]> {
+    let all: usize = rows.iter().copied().map(bytes_of).sum();
+    let enough = if is_appended { full } else { all.div_ceil(all.div_ceil(full).max(1)) };
+    let mut filled = 0;
+    rows.chunk_by(move |row, next| {
+        filled += bytes_of(*row);
+        let goes_on = filled < enough && bytes_of(*next) < full;
+        if !goes_on {
+            filled = 0;
         }
-    }
-    leaves
+        goes_on
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+    use std::iter::empty;
+
     use super::*;
     use crate::store::record::seal_record;
 
@@ -178,12 +205,15 @@ mod tests {
     fn with_tree(test: impl FnOnce(&sled::Tree, &Leaves<'_>)) {
         let database = sled::Config::new().temporary(true).open().expect("a database");
         let tree = database.open_tree(NAME.name()).expect("a tree");
-        test(&tree, &Leaves { name: NAME, tree: &tree, cipher: None, bytes: 4_096 });
+        test(&tree, &Leaves { name: NAME, tree: &tree, cipher: None });
     }
 
     fn change(leaves: &Leaves<'_>, changes: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>) {
-        let batch = leaves.change(changes.into_iter().collect()).expect("readable");
-        leaves.tree.apply_batch(batch).expect("written");
+        let changes: BTreeMap<_, _> = changes.into_iter().collect();
+        let mut changes = changes.iter().map(|(key, value)| (key.as_slice(), value.as_deref())).peekable();
+        while let Some(step) = leaves.step(&mut changes).expect("readable") {
+            leaves.apply(step).expect("written");
+        }
     }
 
     /// Rows come, change and go as in a map, wherever they are; some stood alone before.
@@ -228,12 +258,12 @@ mod tests {
                     let forward: Vec<Row> = rows.clone().take(limit).map(wanted).collect();
                     let backward: Vec<Row> = rows.rev().take(limit).map(wanted).collect();
                     assert_eq!(
-                        leaves.scan(from, to, limit, false).expect("readable"),
+                        leaves.scan((from, to), limit, false, empty()).expect("readable"),
                         forward,
                         "seed {seed}"
                     );
                     assert_eq!(
-                        leaves.scan(from, to, limit, true).expect("readable"),
+                        leaves.scan((from, to), limit, true, empty()).expect("readable"),
                         backward,
                         "seed {seed}"
                     );

@@ -7,15 +7,20 @@
 //! Absent on purpose: what the keys and values mean.
 
 mod conformance;
+mod database;
 mod encryption;
 mod files;
+mod journal;
 mod lasting;
 mod leaves;
 mod memory;
+mod memtable;
+mod merger;
 mod opening;
 mod record;
 mod recovery;
 mod rewriting;
+mod run;
 mod sled_storage;
 mod syncer;
 

@@ -16,7 +16,7 @@ pub struct StorageOptions {
 
 impl Default for StorageOptions {
     fn default() -> Self {
-        Self { cache_bytes: 64 * 1024 * 1024, keys: None }
+        Self { cache_bytes: 2 * 1024 * 1024, keys: None }
     }
 }
 

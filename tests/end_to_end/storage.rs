@@ -117,17 +117,11 @@ fn spoil_page_table(store: &Path) {
     assert!(spoilt.count() > 0, "a storage that was opened twice has one");
 }
 
-/// Changes every row of an execution: they open, and do not match their checksums.
+/// Puts a leaf among the executions that opens, and does not match its checksum.
 fn spoil_rows(store: &Path) {
-    let database = sled::Config::new().path(store).segment_size(8 << 20).open().expect("it opens");
+    let database = sled::Config::new().path(store).segment_size(2 << 20).open().expect("it opens");
     let rows = database.open_tree("executions").expect("it is there");
-    for row in rows.iter() {
-        let (key, mut value) = row.expect("a row");
-        if let Some(last) = value.last_mut() {
-            *last ^= 1;
-        }
-        rows.insert(key, value).expect("written");
-    }
+    rows.insert([0, 0, 0, 0, 0, 0, 0, 1, 0xff], b"\x01not what was written").expect("written");
     database.flush().expect("flushed");
 }
 

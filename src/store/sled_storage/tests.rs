@@ -1,11 +1,14 @@
 //! What sled is trusted with, tried on real directories.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::executor::block_on;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 
-use super::super::conformance;
+use super::super::{conformance, open_record, seal_record};
 use super::*;
 
 fn small() -> StorageOptions {
@@ -77,9 +80,10 @@ fn a_flipped_byte_is_found_and_named() {
     let directory = tempfile::tempdir().expect("temporary directory");
     let storage = open(directory.path());
     storage
-        .write(vec![put(Tree::TaskStreams, b"a", b"1"), put(Tree::TaskStreams, b"b", b"2")])
+        .write(vec![put(Tree::TaskStreams, b"a", b"1"), put(Tree::TaskStreams, b"b", &[2; 5_000])])
         .expect("write");
-    let tree = storage.disk.tree(Tree::TaskStreams);
+    storage.disk.database.merge().expect("merged");
+    let tree = storage.disk.database.leaves(Tree::TaskStreams).tree;
     let mut record = tree.get(b"b").expect("get").expect("there").to_vec();
     record[5] ^= 1;
     tree.insert(b"b", record).expect("insert");
@@ -159,20 +163,22 @@ fn a_second_process_is_told_who_holds_it() {
 #[test]
 fn what_is_removed_gives_its_room_back() {
     const ROWS: u32 = 8_000;
-    const MOST: u64 = 80 << 20;
+    const MOST: u64 = 40 << 20;
     let directory = tempfile::tempdir().expect("temporary directory");
     let storage = open(directory.path());
     let key = |round: u32, n: u32| [round.to_be_bytes(), n.to_be_bytes()].concat();
+    let mut random = StdRng::seed_from_u64(1);
     for round in 0..6 {
         for first in (0..ROWS).step_by(500) {
-            let rows = (first..first + 500).map(|n| put(Tree::Executions, &key(round, n), &[7; 1_000]));
+            let rows = (first..first + 500)
+                .map(|n| put(Tree::Executions, &key(round, n), &random.random::<[u8; 1_000]>()));
             storage.write(rows.collect()).expect("write");
         }
-        block_on(storage.sync()).expect("sync");
+        storage.disk.database.merge().expect("merged");
         let old = (0..ROWS).filter(|n| n % 100 != 0);
         let gone = old.map(|n| Write { tree: Tree::Executions, key: key(round, n), value: None });
         storage.write(gone.collect()).expect("remove");
-        block_on(storage.sync()).expect("sync");
+        storage.disk.database.merge().expect("merged");
         let taken = || storage.bytes_on_disk().expect("size");
         let is_freed = (0..600).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(50));
@@ -182,15 +188,76 @@ fn what_is_removed_gives_its_room_back() {
     }
 }
 
+/// Rows lie in the memtable, in one that is being merged, or in leaves, and the storage is closed in between.
 #[test]
-fn pages_of_event_blocks_stay_out_of_blobs() {
+fn readers_see_what_a_map_holds_wherever_rows_lie() {
+    const TREE: Tree = Tree::Executions;
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let (mut random, mut map) = (StdRng::seed_from_u64(1), BTreeMap::new());
+    let key = |random: &mut StdRng| random.random_range(0..2_000).to_string().into_bytes();
+    for round in 0..12 {
+        let storage = open(directory.path());
+        std::thread::scope(|threads| {
+            for step in 0..30 {
+                let mut batch = Vec::new();
+                for _ in 0..random.random_range(0..60) {
+                    let value = random.random_bool(0.6).then(|| vec![step; random.random_range(0..300)]);
+                    let key = key(&mut random);
+                    map.insert(key.clone(), value.clone());
+                    batch.push(Write { tree: TREE, key, value });
+                }
+                storage.write(batch).expect("write");
+                if random.random_bool(0.1) {
+                    threads.spawn(|| storage.disk.database.merge().expect("merged"));
+                }
+                let mut ends = [key(&mut random), key(&mut random)];
+                ends.sort();
+                let ([from, to], limit, reverse) = (ends, random.random_range(0..200), random.random());
+                let rows = map.range(from.clone()..to.clone());
+                let mut rows: Vec<_> =
+                    rows.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
+                if reverse {
+                    rows.reverse();
+                }
+                rows.truncate(limit);
+                assert_eq!(
+                    storage.scan(TREE, &from, &to, limit, reverse).expect("scan"),
+                    rows,
+                    "round {round}"
+                );
+                assert_eq!(storage.get(TREE, &from).expect("get"), map.get(&from).cloned().flatten());
+            }
+        });
+    }
+}
+
+#[test]
+fn a_merge_that_is_cut_off_is_made_again_from_the_journal() {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let trees = [Tree::Executions, Tree::Checkpoints];
+    let storage = open(directory.path());
+    storage.write(trees.map(|tree| put(tree, b"a", b"1")).into()).expect("write");
+    let database = &storage.disk.database;
+    database.leaves(Tree::Checkpoints).tree.insert(b"a", b"in the way").expect("insert");
+    database.merge().expect_err("it stops at the second tree");
+    assert!(database.leaves(Tree::Executions).get(b"a").expect("get").is_some());
+    database.leaves(Tree::Checkpoints).tree.remove(b"a").expect("remove");
+    drop(storage);
+    let storage = open(directory.path());
+    storage.disk.database.merge().expect("merged");
+    for tree in trees {
+        assert_eq!(storage.disk.database.leaves(tree).get(b"a").expect("get"), Some(b"1".to_vec()));
+    }
+    assert!(!directory.path().join("journal.1").exists());
+}
+
+#[test]
+fn a_release_without_a_journal_cannot_read_a_storage_that_was_written_to() {
     let directory = tempfile::tempdir().expect("temporary directory");
     let storage = open(directory.path());
-    let block = vec![1_u8; 64 * 1024];
-    for key in 0..200_u32 {
-        storage.write(vec![put(Tree::EventBlocks, &key.to_be_bytes(), &block)]).expect("write");
-    }
-    block_on(storage.sync()).expect("sync");
-    let blobs = fs::read_dir(directory.path().join("blobs")).expect("directory").count();
-    assert_eq!(blobs, 0);
+    let tree = storage.disk.database.leaves(Tree::Checkpoints).tree;
+    tree.insert(b"", seal_record(Tree::Checkpoints, b"", &[3])).expect("insert");
+    storage.write(vec![put(Tree::Output, b"a", b"1")]).expect("write");
+    open_record(Tree::Checkpoints, b"", &tree.get(b"").expect("get").expect("there")).expect_err("a leaf");
+    assert_eq!(storage.get(Tree::Checkpoints, b"").expect("get"), Some(vec![3]));
 }
