@@ -4,6 +4,7 @@
 //!
 //! With the completion `callback` an attempt whose target answers 202 goes on until the target says how it ended.
 
+mod admission;
 mod answer;
 mod connection;
 mod encoding;
@@ -36,10 +37,11 @@ use super::callbacks::{Callbacks, Expected};
 use super::egress::{EgressRefused, EgressRule};
 use super::output::Transcript;
 use super::{ExecutorError, failed, failure};
+use admission::Admission;
 use answer::Body;
 use connection::{Caller, caller};
 pub use proxy::Route;
-use request::{body, headers, request, shown, target_of};
+use request::{body, headers, request, server_of, shown, target_of};
 
 /// How long a target that reports later may take to say that it stopped.
 const CANCEL_PATIENCE: Duration = Duration::from_secs(10);
@@ -47,7 +49,8 @@ const CANCEL_PATIENCE: Duration = Duration::from_secs(10);
 /// Runs [`Action::Http`].
 #[derive(Clone)]
 pub struct HttpExecutor {
-    caller: Caller,
+    caller: Arc<Caller>,
+    admission: Arc<Admission>,
     callbacks: Callbacks,
     clock: Arc<dyn Clock>,
 }
@@ -69,7 +72,7 @@ impl HttpExecutor {
         callbacks: Callbacks,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ExecutorError> {
-        Ok(Self { caller: caller(egress, route)?, callbacks, clock })
+        Ok(Self { caller: Arc::new(caller(egress, route)?), admission: Arc::default(), callbacks, clock })
     }
 
     /// Calls the target, and stays until the attempt has ended: with the answer, or with the silence of a target that would
@@ -81,7 +84,9 @@ impl HttpExecutor {
         expected: Option<&Expected>,
         (transcript, answered): (&Transcript, &OnceLock<StatusCode>),
     ) -> AttemptEnd {
-        let expected = match self.call(order, action, expected, (transcript, answered)).await {
+        // Boxed, so that calls take little memory while they wait.
+        let call = || Box::pin(self.call(order, action, expected, (transcript, answered)));
+        let expected = match self.admission.in_turn(server_of(action), call).await {
             Answer::End(end) => return end,
             Answer::Later(expected) => expected,
         };
@@ -178,7 +183,7 @@ impl Executor for HttpExecutor {
                 }
             };
             let answered = OnceLock::new();
-            let mut ended = Box::pin(reported(ended, &transcript));
+            let mut ended = std::pin::pin!(reported(ended, &transcript));
             let end = tokio::select! {
                 biased;
                 () = cancel.cancelled() => {

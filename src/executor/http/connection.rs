@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use h2::Reason;
 use http_body_util::Full;
 use hyper::body::Incoming;
+use hyper::http::uri::Scheme;
 use hyper::{Request, Response, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -44,13 +45,12 @@ const NAMED_IDLE_TIMEOUT: Duration = NAMED_MIN.saturating_sub(Duration::from_sec
 /// How often a request is sent again that a server has not looked at.
 const RESENT_MAX: usize = 3;
 /// Connections that are kept without use for each host: some servers have a worker wait at each, and the other calls wait for it.
-const IDLE_PER_HOST_MAX: usize = 32;
+pub(super) const IDLE_PER_HOST_MAX: usize = 32;
 
 pub(super) type Error = Box<dyn std::error::Error + Send + Sync>;
 type Line = TokioIo<TcpStream>;
 
-/// What calls targets. Cloning is cheap, and clones share their connections.
-#[derive(Clone)]
+/// What calls targets.
 pub(super) struct Caller {
     /// For servers that do not say how long they keep a connection.
     usual: Client<Connector, Full<Bytes>>,
@@ -100,18 +100,19 @@ impl Caller {
         let uri = request.uri().clone();
         let is_lasting = self.keep_alive.is_named_by(&uri);
         let client = if is_lasting { &self.lasting } else { &self.usual };
-        let mut resent = 0;
-        loop {
-            // The client itself does so where the connection was closed before the request.
-            match client.request(request.clone()).await {
-                Err(error) if resent < RESENT_MAX && was_passed_over(&error) => resent += 1,
-                Err(error) => return Err(error),
-                Ok(response) => {
-                    self.keep_alive.note(&uri, response.headers(), is_lasting);
-                    return Ok(response);
-                }
+        // Only HTTP/2 says so, which is spoken over TLS alone. Where a connection was closed before, the client itself takes another one.
+        let mut left = if uri.scheme() == Some(&Scheme::HTTPS) { RESENT_MAX } else { 0 };
+        let response = loop {
+            if left == 0 {
+                break client.request(request).await?;
             }
-        }
+            match client.request(request.clone()).await {
+                Err(error) if was_passed_over(&error) => left -= 1,
+                outcome => break outcome?,
+            }
+        };
+        self.keep_alive.note(&uri, response.headers(), is_lasting);
+        Ok(response)
     }
 }
 

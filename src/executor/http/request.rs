@@ -20,6 +20,8 @@ use crate::telemetry::traceparent;
 
 /// Who calls, unless the task says otherwise.
 const USER_AGENT: &str = concat!("escapement/", env!("CARGO_PKG_VERSION"));
+/// Headers that are added to those of a task.
+const OWN_HEADERS_MAX: usize = 16;
 /// What a header cannot have, and what marks it there.
 const IN_HEADER: AsciiSet = CONTROLS.add(b'%');
 /// Headers that the connection needs; a task cannot set them.
@@ -41,6 +43,12 @@ pub(super) fn target_of(action: &HttpAction) -> Result<(Method, Url), String> {
         return Err(format!("a URL must begin with http:// or https://, not {}:", url.scheme()));
     }
     if url.has_host() { Ok((method, url)) } else { Err("the URL names no host".into()) }
+}
+
+/// Host and port of an action's URL, as they are written.
+pub(super) fn server_of(action: &HttpAction) -> &str {
+    let authority = action.url.split(['/', '?', '#']).nth(2).unwrap_or_default();
+    authority.rsplit('@').next().unwrap_or_default()
 }
 
 /// A URL without what may be secret in it: user, password, query and fragment.
@@ -140,7 +148,7 @@ pub(super) fn headers(
     ];
     let people =
         [("escapement-owner", Some(&order.owner)), ("escapement-requested-by", order.requested_by.as_ref())];
-    let mut headers = HeaderMap::new();
+    let mut headers = HeaderMap::with_capacity(OWN_HEADERS_MAX + action.headers.len());
     for (name, value) in &action.headers {
         let name: HeaderName = name.parse().map_err(|_| format!("`{name}` is not the name of a header"))?;
         let is_own =
