@@ -139,11 +139,15 @@ pub(super) async fn front_door(
 /// Notes who asked what, and how it ended: a refusal or a failure for everybody who reads the log, the rest for who looks closer.
 fn tell(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId) {
     let (request, status) = (response.request(), response.status());
+    let is_refused = status.is_client_error() || status.is_server_error();
+    if !is_refused && !tracing::enabled!(tracing::Level::DEBUG) {
+        return;
+    }
     let from = request.peer_addr().map(|peer| peer.ip().to_string()).unwrap_or_default();
     let extensions = request.extensions();
     let by = extensions.get::<Principal>().map(|asks| format!("{}/{}", asks.tenant, asks.subject));
     let (by, method, path) = (by.unwrap_or_default(), request.method(), request.path());
-    if status.is_client_error() || status.is_server_error() {
+    if is_refused {
         tracing::info!(correlation_id = %correlation, %method, path, by, from, status = status.as_u16(), "a request was refused");
     } else {
         tracing::debug!(correlation_id = %correlation, %method, path, by, from, status = status.as_u16(), "a request was answered");

@@ -138,12 +138,16 @@ impl Call {
 
     /// The caller of a change, with the key that they gave it.
     pub(super) fn writer(&self, content: Option<Node<'_>>) -> Result<Caller, Problem> {
-        let canonical = content.map_or_else(String::new, Node::canonical);
-        let parts =
-            [self.request.method().as_str(), self.request.path(), self.request.query_string(), &canonical];
-        let idempotency = self
-            .idempotency_key()?
-            .map(|key| Idempotency { key: key.into(), digest: fingerprint(&self.principal.subject, &parts) });
+        let idempotency = self.idempotency_key()?.map(|key| {
+            let canonical = content.map_or_else(String::new, Node::canonical);
+            let parts = [
+                self.request.method().as_str(),
+                self.request.path(),
+                self.request.query_string(),
+                &canonical,
+            ];
+            Idempotency { key: key.into(), digest: fingerprint(&self.principal.subject, &parts) }
+        });
         Ok(Caller {
             principal: self.principal.clone(),
             correlation_id: self.correlation_id.clone(),

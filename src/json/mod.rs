@@ -141,22 +141,25 @@ impl<'a> Node<'a> {
     /// The string, if it is one.
     #[must_use]
     pub fn string(self) -> Option<String> {
-        serde_json::from_str(self.text()).ok().filter(|_| self.shape() == Shape::Text)
+        self.read(Shape::Text)
+    }
+
+    /// The shape is asked first: an error costs more than most values do.
+    fn read<T: Deserialize<'a>>(self, shape: Shape) -> Option<T> {
+        (self.shape() == shape).then(|| serde_json::from_str(self.text()).ok())?
     }
 
     /// The elements, if it is a list.
     #[must_use]
     pub fn elements(self) -> Option<Vec<Node<'a>>> {
-        let raw: Vec<&'a RawValue> =
-            serde_json::from_str(self.text()).ok().filter(|_| self.shape() == Shape::List)?;
+        let raw: Vec<&'a RawValue> = self.read(Shape::List)?;
         Some(raw.into_iter().map(Node).collect())
     }
 
     /// The fields in the order of the text, if it is an object.
     #[must_use]
     pub fn entries(self) -> Option<Vec<(String, Node<'a>)>> {
-        let Entries(entries) =
-            serde_json::from_str(self.text()).ok().filter(|_| self.shape() == Shape::Object)?;
+        let Entries(entries) = self.read(Shape::Object)?;
         Some(entries)
     }
 
@@ -200,7 +203,9 @@ impl<'a> Node<'a> {
                 value.write(into, sorted);
             }
             into.push('}');
-        } else if let Some(string) = self.string() {
+        } else if self.text().contains('\\')
+            && let Some(string) = self.string()
+        {
             into.push_str(&quoted(&string));
         } else {
             into.push_str(self.text());
@@ -209,7 +214,8 @@ impl<'a> Node<'a> {
 }
 
 fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    // Any text can be written.
+    serde_json::to_string(text).unwrap_or_default()
 }
 
 /// The fields of an object in the order of the text.

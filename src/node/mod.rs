@@ -4,6 +4,7 @@
 //! the operating system; each is thin.
 
 mod alerter;
+mod allocator;
 pub mod assembly;
 mod backups;
 mod callbacks;

@@ -20,6 +20,7 @@ use escapement_raft::{
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::allocator;
 use super::assembly::{Node, Parts, Surroundings};
 use super::clock::{SystemClock, SystemEntropy};
 use super::disk::DataDisk;
@@ -166,10 +167,7 @@ struct Plan {
 }
 
 fn run(plan: Plan) -> Result<(), RunError> {
-    // Most of what a node holds is small and scattered: with huge pages it takes a fifth more (docs/decisions/0012-the-allocator.md).
-    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
-        tracing::debug!(%error, "the system decides on huge pages");
-    }
+    allocator::configure();
     let listener = http::listen(plan.node.listen.0).map_err(unheard(plan.node.listen.0))?;
     start_logging(plan.config.telemetry.log_format, &plan.config.telemetry.level)?;
     let zone_data = ZoneSources::of_node(plan.config.zone_data.as_deref());
@@ -182,6 +180,7 @@ fn run(plan: Plan) -> Result<(), RunError> {
         .enable_all()
         .build()
         .map_err(system("the log's threads cannot be started"))?;
+    log_runtime.spawn(allocator::keep_purging());
     log_runtime.spawn(keep_newest(zone_data, log_runtime.handle().clone()));
     let store = plan.node.data.join(STORE);
     let outcome = actix_web::rt::System::new().block_on(serve(plan, listener, &log_runtime));
@@ -322,6 +321,7 @@ fn serve_options(config: &Config, tls: &NodeTls, once: Option<OnceLink>) -> Resu
 /// Has what is old removed, and what happens counted, for as long as the node runs.
 fn keep_up(config: &Config, (place, node): (&NodeConfig, &Node), metrics: Metrics, spans: Spans) {
     actix_web::rt::spawn(node.service.clone().keep_noting(place.id));
+    actix_web::rt::spawn(node.service.clone().keep_schedules_indexed());
     let (machine, projections) = (node.machine.clone(), node.projections.clone());
     actix_web::rt::spawn(Retention::of(&config.execution).keep_up(machine.clone(), projections.clone()));
     let events = EventRetention(config.storage.keep_events.clone());

@@ -4,9 +4,11 @@
 //! of them it claims to use; `none`, and a public key taken for a secret, have no way in.
 //! Absent on purpose: fetching keys over the network, and when a file is read again.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use escapement_domain::record::Hash;
 use futures::future::BoxFuture;
 use hkdf::Hkdf;
 use jsonwebtoken::errors::ErrorKind;
@@ -19,7 +21,7 @@ use sha2::Sha256;
 use crate::text;
 
 use super::permission::CustomRoles;
-use super::token::{Claims, MintError, TokenError};
+use super::token::{Claims, MintError, ReceivedClaims, TokenError};
 
 /// Bytes of the shortest HS256 secret: as many as the hash has (RFC 7518, 3.2).
 const SECRET_BYTES_MIN: usize = 32;
@@ -29,6 +31,8 @@ const ED25519_LETTERS: usize = 43;
 const RSA_BITS_MIN: usize = 2_048;
 /// Bytes of the largest key file or set that is read.
 pub const KEY_BYTES_MAX: u64 = 1024 * 1024;
+/// Tokens whose signatures are not checked again.
+const VERIFIED_MAX: usize = 1_024;
 
 const RSA_ALGORITHMS: [Algorithm; 6] = [
     Algorithm::RS256,
@@ -55,6 +59,8 @@ pub type Renewal = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 struct Present {
     checking: Arc<[CheckingKey]>,
     signing: Option<Arc<SigningKey>>,
+    /// What tokens claim whose signatures these keys found good, by the digests of the tokens.
+    verified: Arc<RwLock<BTreeMap<Hash, ReceivedClaims>>>,
 }
 
 /// Whose tokens are taken, and which of theirs.
@@ -90,7 +96,7 @@ impl SigningKey {
 impl std::fmt::Debug for Keys {
     /// Shows algorithms, never key material.
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Present { checking, signing } = self.present();
+        let Present { checking, signing, .. } = self.present();
         let algorithms: Vec<_> = checking.iter().flat_map(|key| &key.validation.algorithms).collect();
         formatter
             .debug_struct("Keys")
@@ -148,7 +154,7 @@ pub enum KeyFault {
 
 impl Keys {
     fn new(checking: Vec<CheckingKey>, signing: Option<Arc<SigningKey>>) -> Self {
-        let present = Present { checking: checking.into(), signing };
+        let present = Present { checking: checking.into(), signing, verified: Arc::default() };
         Self { present: Arc::new(RwLock::new(present)), trusted: Arc::default(), renewal: None }
     }
 
@@ -191,7 +197,7 @@ impl Keys {
 
     /// Puts newer keys in the place of these, in every clone. What they sign and check is all that changes.
     pub fn replace(&self, newer: &Self) {
-        *self.present.write() = newer.present();
+        *self.present.write() = Present { verified: Arc::default(), ..newer.present() };
     }
 
     /// Loads an HS256 secret, or a private or public key in PEM.
@@ -360,6 +366,22 @@ impl Keys {
             }
         }
         Err(outcome)
+    }
+
+    /// As [`Keys::claims`], for a token that comes with every request of its bearer: its signature is checked once.
+    pub(super) fn bearer_claims(&self, token: &str) -> Result<ReceivedClaims, TokenError> {
+        // Taken before the keys are, so that what older keys found is never remembered by newer ones.
+        let (verified, digest) = (self.present.read().verified.clone(), Hash::of(token.as_bytes()));
+        if let Some(claims) = verified.read().get(&digest) {
+            return Ok(claims.clone());
+        }
+        let claims: ReceivedClaims = self.claims(token)?;
+        let mut verified = verified.write();
+        if verified.len() >= VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.insert(digest, claims.clone());
+        Ok(claims)
     }
 
     /// Signs claims.

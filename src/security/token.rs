@@ -61,7 +61,7 @@ pub struct Claims {
 }
 
 /// What any token may claim. All is optional, so that what is missing can be named.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct ReceivedClaims {
     sub: Option<String>,
     tenant: Option<String>,
@@ -233,7 +233,7 @@ impl Keys {
     ) -> Result<(Principal, Option<String>), TokenError> {
         match token.len() {
             0 => Err(TokenError::Missing),
-            1..=TOKEN_BYTES_MAX => self.claims::<ReceivedClaims>(token)?.check(&self.trusted, now),
+            1..=TOKEN_BYTES_MAX => self.bearer_claims(token)?.check(&self.trusted, now),
             _ => Err(TokenError::Malformed),
         }
     }

@@ -1,8 +1,9 @@
 //! Proof of schedule from a running node: every instant that tasks should have fired, by the tenant's event log alone.
 //!
 //! Events are read for it in turns between which others are served: a task's own, or the tenant's. `from_state` spares the reading of
-//! those from before the range, as far as it can; what an account then says rests on events all the same.
+//! those that do not bear on the range, as far as it can; what an account then says rests on events all the same.
 
+mod candidates;
 mod from_state;
 
 use std::collections::VecDeque;
@@ -140,13 +141,14 @@ impl Service {
         query: &FiresQuery,
     ) -> Result<Account, ServiceError> {
         let mut ledger = Ledger::new(query.range, query.task, FIRES_MAX);
-        match (self.tenant_number(name), query.task) {
-            (Some(number), None) => {
-                if let Some(account) = self.account_from_state(number, query.range).await? {
-                    return Ok(account);
-                }
-                self.enter_tenant(&mut ledger, number).await?;
-            }
+        let number = self.tenant_number(name);
+        if let Some(number) = number
+            && let Some(account) = self.account_from_state(number, query.task, query.range).await?
+        {
+            return Ok(account);
+        }
+        match (number, query.task) {
+            (Some(number), None) => self.enter_tenant(&mut ledger, number).await?,
             (Some(number), Some(task)) => self.enter_task(&mut ledger, number, task).await?,
             (None, _) if is_named => return Err(ServiceError::NoSuchTenant),
             (None, _) => {}

@@ -3,6 +3,7 @@
 //! The traits are here so that tests and simulations can stand in for them. Absent on purpose: folding and storing.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use escapement_actors::projection::{Failure, Fault, FaultKind, Hold, Projections};
@@ -102,6 +103,26 @@ pub trait ReadModels: Send + Sync + 'static {
     /// # Errors
     /// [`HistoryError`].
     fn events(&self, tenant: TenantId, query: &EventQuery) -> Result<EventPage, HistoryError>;
+    /// A sequence up to which all events of a tenant were stamped before an instant, the later the better.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn before(&self, _tenant: TenantId, _at: Timestamp) -> Result<u64, HistoryError> {
+        Ok(0)
+    }
+    /// Ranges of sequences, in order, which hold all events of a tenant after a sequence that settle an instant of a while or change a
+    /// schedule.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn bearing_on(
+        &self,
+        _tenant: TenantId,
+        after: u64,
+        _range: While,
+    ) -> Result<Vec<Range<u64>>, HistoryError> {
+        Ok(std::iter::once(after + 1..u64::MAX).collect())
+    }
     /// Resolves when the records of every entry up to `index` are on the disk, as they will be read again.
     fn synced(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>>;
     /// A tenant's blocks of events as they are stored, unopened, each with the sequence that it is stored under: those that
@@ -180,6 +201,19 @@ impl ReadModels for Projections {
 
     fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError> {
         Projections::executions(self, tenant, query).map_err(|failure| failed(&failure))
+    }
+
+    fn bearing_on(
+        &self,
+        tenant: TenantId,
+        after: u64,
+        (from, to): While,
+    ) -> Result<Vec<Range<u64>>, HistoryError> {
+        Projections::bearing_on(self, tenant, after, &(from..to)).map_err(|failure| failed(&failure))
+    }
+
+    fn before(&self, tenant: TenantId, at: Timestamp) -> Result<u64, HistoryError> {
+        Ok(self.log().first_at(tenant, at.into()).map_err(|fault| failed(&fault.into()))? - 1)
     }
 
     fn statistics(&self, tenant: TenantId) -> Statistics {

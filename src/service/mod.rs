@@ -79,6 +79,7 @@ use std::time::Duration;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{Clock, Entropy, Leader, Log};
 use escapement_actors::queue_watch::QueueWatch;
+use escapement_domain::replica::schedule_index::ScheduleIndex;
 use escapement_domain::timestamp::Timestamp;
 
 use crate::executor::ProcessRules;
@@ -165,6 +166,7 @@ pub struct ServiceParts {
 pub struct Service {
     parts: Arc<ServiceParts>,
     accounts: Arc<fires::Accounts>,
+    schedules: Arc<parking_lot::Mutex<ScheduleIndex>>,
     tails: Arc<event_tail::EventTails>,
     activities: Arc<activities::Activities>,
     forecasts: Arc<forecast::Forecasts>,
@@ -183,6 +185,7 @@ impl Service {
         Self {
             parts: Arc::new(parts),
             accounts: Arc::default(),
+            schedules: Arc::default(),
             tails: Arc::default(),
             activities: Arc::default(),
             forecasts: Arc::default(),

@@ -29,6 +29,9 @@ pub const VERSION: u8 = 13;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 
+/// Most events and rows are shorter, and are written without another allocation.
+const USUAL_BYTES: usize = 192;
+
 /// What a hostile length may claim. It is the same for all that is read: each other one would have every type compiled again.
 const CLAIM_MAX: usize = limits::SNAPSHOT_PART_BYTES_MAX;
 const BOUNDED: Configuration<LittleEndian, Varint, Limit<CLAIM_MAX>> = standard().with_limit::<CLAIM_MAX>();
@@ -81,7 +84,8 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub fn encode_since<T: Serialize>(oldest: u8, value: &T) -> Vec<u8> {
     let mut version = oldest;
     loop {
-        let mut bytes = vec![version];
+        let mut bytes = Vec::with_capacity(USUAL_BYTES);
+        bytes.push(version);
         match since::within(version, || write(value, &mut bytes)) {
             Some(newer) if newer > version => version = newer,
             _ => return bytes,

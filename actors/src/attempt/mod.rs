@@ -130,8 +130,8 @@ impl Actor for AttemptActor {
             ctx.terminate();
         }));
         let limit = Duration::from(order.timeout) + TIMEOUT_GRACE;
-        let overran = AttemptEnd::overran(order.timeout);
-        ctx.run_later(limit, |actor, ctx| actor.end(overran, ctx));
+        let timeout = order.timeout;
+        ctx.run_later(limit, move |actor, ctx| actor.end(AttemptEnd::overran(timeout), ctx));
         let run = executor.run(order, output, self.cancel.clone());
         ctx.spawn(wrap_future(run).map(|finished, actor: &mut Self, ctx| actor.end(finished, ctx)));
     }

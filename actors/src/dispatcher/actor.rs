@@ -40,6 +40,11 @@ const REPORT_WAIT: Duration = Duration::from_secs(5);
 /// The shortest and the longest pause before a report is sent again.
 const REPORT_PAUSES_MS: (u64, u64) = (50, 250);
 
+/// How long ends wait for those of other attempts: each report is an entry of the log, synced on a majority.
+const REPORT_LINGER: Duration = Duration::from_millis(5);
+/// Attempts that must run for that to be worth it.
+const LINGER_RUNNING_MIN: usize = 16;
+
 /// How do you stand?
 pub(super) struct Look;
 
@@ -70,6 +75,7 @@ pub(super) struct DispatcherActor {
     renewals: u32,
     next_renewal: Option<SpawnHandle>,
     reporting: bool,
+    lingering: Option<SpawnHandle>,
     report_failures: u32,
     pub(super) draining: Option<Draining>,
     _lifeline: Lifeline,
@@ -89,6 +95,7 @@ impl DispatcherActor {
             renewals: 0,
             next_renewal: None,
             reporting: false,
+            lingering: None,
             report_failures: 0,
             draining: None,
             _lifeline: lifeline,
@@ -285,8 +292,26 @@ impl DispatcherActor {
         self.attempts.running.insert(execution, running);
     }
 
-    /// Sends the next report, unless one is on its way.
+    /// Sends the next report, after a moment while more attempts run than have ended.
     pub(super) fn report(&mut self, ctx: &mut Context<Self>) {
+        if self.reporting || self.outbox.len() == 0 {
+            return;
+        }
+        if self.attempts.running.len() < self.outbox.len().max(LINGER_RUNNING_MIN) {
+            self.report_now(ctx);
+        } else if self.lingering.is_none() {
+            self.lingering = Some(ctx.run_later(REPORT_LINGER, |actor, ctx| {
+                actor.lingering = None;
+                actor.report_now(ctx);
+            }));
+        }
+    }
+
+    /// Sends the next report, unless one is on its way.
+    fn report_now(&mut self, ctx: &mut Context<Self>) {
+        if let Some(lingering) = self.lingering.take() {
+            ctx.cancel_future(lingering);
+        }
         if self.reporting {
             return;
         }
@@ -373,7 +398,6 @@ impl StreamHandler<Applied> for DispatcherActor {
             return;
         }
         let own = (self.parts.node, self.incarnation);
-        let mut moved = Vec::new();
         for record in applied.records.iter() {
             match &record.event {
                 Event::TaskStarted { execution, holder: Holder::Node { node, incarnation }, .. }
@@ -397,7 +421,7 @@ impl StreamHandler<Applied> for DispatcherActor {
                 | Event::TaskLost { execution, .. }
                 | Event::TaskRetry { execution, .. }
                 | Event::TaskRequeued { execution, .. } => {
-                    moved.push(*execution);
+                    self.attempts.drop_granted_before(*execution, record.header.sequence);
                 }
                 _ => {}
             }
@@ -406,15 +430,6 @@ impl StreamHandler<Applied> for DispatcherActor {
             // What ran for a tenant that is deleted is granted no more.
             self.reconcile(ctx);
             return;
-        }
-        moved.retain(|execution| self.attempts.holds(*execution));
-        if !moved.is_empty() {
-            let attempts = &mut self.attempts;
-            self.parts.machine.read(|replica| {
-                for execution in moved {
-                    attempts.drop_unless(execution, token_of(replica, execution, own));
-                }
-            });
         }
         self.start_pending(ctx);
     }

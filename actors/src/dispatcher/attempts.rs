@@ -97,22 +97,18 @@ impl Attempts {
         self.ended.insert(execution, token);
     }
 
-    /// Whether an execution has an attempt here, running or ended.
-    pub(super) fn holds(&self, execution: ExecutionId) -> bool {
-        self.running.contains_key(&execution) || self.ended.contains_key(&execution)
-    }
-
-    /// Kills the attempt of an execution, and forgets its end, unless the state grants it under `token`.
-    pub(super) fn drop_unless(&mut self, execution: ExecutionId, token: Option<u64>) {
-        if self.running.get(&execution).is_some_and(|running| Some(running.token) != token) {
+    /// Kills the attempt of an execution, and forgets its end, if it was granted before the record with this sequence. A later one may be
+    /// here already, since attempts are started from the state, which is ahead of the records.
+    pub(super) fn drop_granted_before(&mut self, execution: ExecutionId, sequence: u64) {
+        if self.running.get(&execution).is_some_and(|running| running.token < sequence) {
             self.running.remove(&execution);
         }
-        if self.ended.get(&execution).is_some_and(|ended| Some(*ended) != token) {
+        if self.ended.get(&execution).is_some_and(|token| *token < sequence) {
             self.ended.remove(&execution);
         }
     }
 
-    /// As [`Attempts::drop_unless`], for every execution.
+    /// Kills every attempt, and forgets every end, that the state does not grant under its token.
     pub(super) fn drop_unless_granted(&mut self, token_of: impl Fn(ExecutionId) -> Option<u64>) {
         self.running.retain(|execution, running| token_of(*execution) == Some(running.token));
         self.ended.retain(|execution, token| token_of(*execution) == Some(*token));

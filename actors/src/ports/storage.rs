@@ -85,11 +85,13 @@ pub enum Tree {
     Checkpoints,
     /// Captured output by (execution, attempt, chunk), of attempts made on this node.
     Output,
+    /// Which instants of schedules the events of a tenant tell of, by (tenant, stride of its log).
+    Summaries,
 }
 
 impl Tree {
     /// Every tree.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::EventBlocks,
         Self::TaskStreams,
         Self::Executions,
@@ -100,10 +102,11 @@ impl Tree {
         Self::Quarters,
         Self::Checkpoints,
         Self::Output,
+        Self::Summaries,
     ];
 
     /// The trees that are made from the event log alone.
-    pub const DERIVED: [Self; 8] = [
+    pub const DERIVED: [Self; 9] = [
         Self::TaskStreams,
         Self::Executions,
         Self::TaskExecutions,
@@ -112,6 +115,7 @@ impl Tree {
         Self::Statistics,
         Self::Quarters,
         Self::Checkpoints,
+        Self::Summaries,
     ];
 
     /// The name under which a storage keeps the tree.
@@ -128,6 +132,7 @@ impl Tree {
             Self::Quarters => "quarters",
             Self::Checkpoints => "checkpoints",
             Self::Output => "output",
+            Self::Summaries => "summaries",
         }
     }
 }

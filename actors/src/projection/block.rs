@@ -15,6 +15,8 @@ pub const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 const VERSION: u8 = 1;
 const HASH_BYTES: usize = 32;
+/// Bytes that most headers stay below, with the lengths around them.
+const USUAL_HEADER_BYTES: usize = 128;
 /// Bytes of a header, which holds names of people and requests; generous, since only what is fetched can exceed it.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 
@@ -28,7 +30,8 @@ pub(super) fn begin(previous: Hash) -> Vec<u8> {
 
 /// Returns a record as it lies in a block.
 pub(super) fn frame(record: &Record) -> Vec<u8> {
-    let mut bytes = vec![0; 4];
+    let mut bytes = Vec::with_capacity(USUAL_HEADER_BYTES + record.body.len() + HASH_BYTES);
+    bytes.extend_from_slice(&[0; 4]);
     codec::encode_into(version_of(&record.body), &record.header, &mut bytes);
     let header_bytes = bytes.len() - 4;
     bytes[..4].copy_from_slice(&length(header_bytes));

@@ -403,6 +403,7 @@ impl ExecutionRow {
             // Most executions have one, and a herd has as many rows in memory.
             self.attempts.reserve_exact(1);
         }
+        self.attempts.reserve_exact(1);
         self.attempts.push(attempt);
     }
 

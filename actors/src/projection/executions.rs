@@ -6,6 +6,7 @@
 //!
 //! Invariant: what is written of an execution depends on its records alone, so folding them again gives the same rows.
 
+use std::cmp::Reverse;
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -30,7 +31,9 @@ const DEFERRED_TICKS: u64 = 1_200;
 /// Executions that are open, or that the storage does not have as they are.
 #[derive(Debug, Default)]
 pub(super) struct Executions {
-    entries: BTreeMap<Key, Entry>,
+    open: BTreeMap<Key, Entry>,
+    /// Apart from those, of which there may be millions, since each is looked up again when it is written.
+    ended: BTreeMap<Key, Entry>,
     dirty: BTreeSet<Key>,
     /// Those that came last, oldest first; some have been written by now.
     deferred: BTreeMap<TenantId, VecDeque<Deferred>>,
@@ -84,17 +87,29 @@ pub(super) struct ExecutionsFlush(Vec<Arc<ExecutionRow>>);
 impl Executions {
     /// Executions that no storage has yet.
     pub(super) fn open(rows: Vec<ExecutionRow>) -> Self {
-        let entry = |row: ExecutionRow| {
-            let entry = Entry { row: Arc::new(row), stored: None, listed: false, is_deferred: false };
-            ((entry.row.tenant, entry.row.id), entry)
-        };
-        let entries: BTreeMap<Key, Entry> = rows.into_iter().map(entry).collect();
-        Self { dirty: entries.keys().copied().collect(), entries, ..Self::default() }
+        let mut executions = Self::default();
+        for row in rows {
+            executions.dirty.insert((row.tenant, row.id));
+            executions.put(Entry { row: Arc::new(row), stored: None, listed: false, is_deferred: false });
+        }
+        executions
     }
 
     /// Every execution in memory.
     pub(super) fn all(&self) -> impl Iterator<Item = Arc<ExecutionRow>> {
-        self.entries.values().map(|entry| entry.row.clone())
+        self.open.values().chain(self.ended.values()).map(|entry| entry.row.clone())
+    }
+
+    /// Keeps an entry where its status says, in the place of another one of its name.
+    fn put(&mut self, entry: Entry) {
+        let key = (entry.row.tenant, entry.row.id);
+        if entry.row.status.is_final() {
+            self.open.remove(&key);
+            self.ended.insert(key, entry);
+        } else {
+            self.ended.remove(&key);
+            self.open.insert(key, entry);
+        }
     }
 
     /// Lets a record change the execution that it is about.
@@ -111,29 +126,37 @@ impl Executions {
             let (scheduled_at, after) = (row.scheduled_at, Brief::of(row));
             return Ok(Some(Moved { scheduled_at, before: None, after }));
         }
-        let entry = match self.entries.entry(key) {
-            Slot::Occupied(occupied) => occupied.into_mut(),
-            Slot::Vacant(vacant) => {
-                let stored = load(storage, key)?;
-                let status = stored.as_ref().map(|row| row.status);
-                let Some(row) = stored.or(made) else { return Ok(None) };
-                vacant.insert(Entry { row: Arc::new(row), stored: status, listed: true, is_deferred: false })
-            }
+        let mut slot = match self.open.entry(key) {
+            Slot::Occupied(occupied) => occupied,
+            Slot::Vacant(vacant) => vacant.insert_entry(match self.ended.remove(&key) {
+                Some(entry) => entry,
+                None => {
+                    let stored = load(storage, key)?;
+                    let status = stored.as_ref().map(|row| row.status);
+                    let Some(row) = stored.or(made) else { return Ok(None) };
+                    Entry { row: Arc::new(row), stored: status, listed: true, is_deferred: false }
+                }
+            }),
         };
+        let entry = slot.get_mut();
         // Retention may have removed one that had ended, or be about to.
         entry.listed &= !reopens;
         let before = Some(Brief::of(&entry.row));
         Arc::make_mut(&mut entry.row).evolve(record);
-        if !entry.is_deferred || entry.row.status.is_final() {
+        let (scheduled_at, after) = (entry.row.scheduled_at, Brief::of(&entry.row));
+        if !entry.is_deferred || after.status.is_final() {
             self.dirty.insert(key);
         }
-        let (scheduled_at, after) = (entry.row.scheduled_at, Brief::of(&entry.row));
+        if after.status.is_final() {
+            self.ended.insert(key, slot.remove());
+        }
         Ok(Some(Moved { scheduled_at, before, after }))
     }
 
     /// Forgets the executions of a tenant.
     pub(super) fn forget(&mut self, tenant: TenantId) {
-        self.entries.retain(|(owner, _), _| *owner != tenant);
+        self.open.retain(|(owner, _), _| *owner != tenant);
+        self.ended.retain(|(owner, _), _| *owner != tenant);
         self.dirty.retain(|(owner, _)| *owner != tenant);
         self.deferred.remove(&tenant);
     }
@@ -146,7 +169,7 @@ impl Executions {
         let deferred = Deferred { id: row.id, sequence, tick: self.tick };
         self.deferred.entry(row.tenant).or_default().push_back(deferred);
         let row = Arc::new(row);
-        self.entries.insert(key, Entry { row, stored: None, listed: false, is_deferred: true });
+        self.put(Entry { row, stored: None, listed: false, is_deferred: true });
     }
 
     /// Folds a record again that was folded before a crash, for the executions whose write was deferred then. Call it for every record since
@@ -161,7 +184,7 @@ impl Executions {
                 self.begin(row, record.header.sequence);
             }
         } else if !matches!(record.event, Event::TaskResultRefused { .. })
-            && let Some(entry) = self.entries.get_mut(&key)
+            && let Some(entry) = self.open.get_mut(&key)
         {
             Arc::make_mut(&mut entry.row).evolve(record);
         }
@@ -170,7 +193,7 @@ impl Executions {
 
     /// Forgets what had ended before the crash: that was written then, and has been removed since.
     pub(super) fn replayed(&mut self) {
-        self.entries.retain(|_, entry| !entry.row.status.is_final());
+        self.open.retain(|_, entry| !entry.row.status.is_final());
     }
 
     /// The first record of a tenant that made an execution which is not written; none if all are.
@@ -190,8 +213,9 @@ impl Executions {
         for (tenant, deferred) in &mut self.deferred {
             while let Some(first) = deferred.front() {
                 let key = (*tenant, first.id);
-                let waits = |entry: &Entry| entry.is_deferred && !entry.row.status.is_final();
-                if self.entries.get(&key).is_some_and(waits) {
+                let waits = |entry: &Entry| entry.is_deferred;
+                // The few that are written now are found sooner than one among all.
+                if !self.dirty.contains(&key) && self.open.get(&key).is_some_and(waits) {
                     if !is_over(first.tick) {
                         break;
                     }
@@ -208,7 +232,7 @@ impl Executions {
         self.end_deferral(flush);
         let mut flushing = Vec::with_capacity(self.dirty.len());
         for key in std::mem::take(&mut self.dirty) {
-            let Some(entry) = self.entries.get_mut(&key) else { continue };
+            let Some(entry) = self.ended.get_mut(&key).or_else(|| self.open.get_mut(&key)) else { continue };
             let row = entry.row.clone();
             write_row(&row, entry, batch);
             entry.stored = Some(row.status);
@@ -222,17 +246,18 @@ impl Executions {
     /// Forgets what ended and has been written.
     pub(super) fn flushed(&mut self, flush: &ExecutionsFlush) {
         for written in &flush.0 {
-            let key = (written.tenant, written.id);
-            let unchanged = self.entries.get(&key).is_some_and(|entry| Arc::ptr_eq(&entry.row, written));
-            if unchanged && written.status.is_final() {
-                self.entries.remove(&key);
+            if let Slot::Occupied(entry) = self.ended.entry((written.tenant, written.id))
+                && Arc::ptr_eq(&entry.get().row, written)
+            {
+                entry.remove();
             }
         }
     }
 
     /// The execution, if it is in memory.
     pub(super) fn get(&self, tenant: TenantId, execution: ExecutionId) -> Option<Arc<ExecutionRow>> {
-        self.entries.get(&(tenant, execution)).map(|entry| entry.row.clone())
+        let key = (tenant, execution);
+        self.ended.get(&key).or_else(|| self.open.get(&key)).map(|entry| entry.row.clone())
     }
 
     /// Executions in memory from `low` to below `high` that fit, newest first.
@@ -246,13 +271,14 @@ impl Executions {
         if range.is_empty() {
             return Vec::new();
         }
-        self.entries
-            .range((tenant, range.start)..(tenant, range.end))
-            .rev()
-            .filter(|(_, entry)| fits(&entry.row))
-            .take(limit)
-            .map(|(_, entry)| entry.row.clone())
-            .collect()
+        let mut rows = Vec::new();
+        for entries in [&self.open, &self.ended] {
+            let newest = entries.range((tenant, range.start)..(tenant, range.end)).rev();
+            rows.extend(newest.map(|(_, entry)| &entry.row).filter(|row| fits(row)).take(limit).cloned());
+        }
+        rows.sort_by_key(|row| Reverse(row.id));
+        rows.truncate(limit);
+        rows
     }
 }
 

@@ -25,6 +25,7 @@ use super::output::CapturedOutput;
 use super::pipeline::{Pipeline, Runner};
 use super::statistics::Statistics;
 use super::streams::{StreamPage, stored_at_or_behind, stored_first_behind, stored_last, walk_back};
+use super::summaries;
 use crate::machine::Machine;
 use crate::ports::{Files, History, Storage, Tree};
 
@@ -409,6 +410,7 @@ impl Projections {
         }
         let (memory, mut batch) = (core.models.read(), Vec::new());
         memory.quarters.remove_before(&*core.storage, (tenant, cutoff), PRUNED_AT_ONCE, &mut batch)?;
+        summaries::remove_through(&*core.storage, (tenant, core.log.begin(tenant).sequence), &mut batch)?;
         core.storage.write(batch)?;
         Ok(removed)
     }

@@ -46,15 +46,15 @@ pub(super) fn first_of_block(key: &[u8]) -> Option<(TenantId, u64)> {
     Some((tenant, u64::from_be_bytes(first.try_into().ok()?)))
 }
 
-/// What became of a tenant's executions in a quarter of an hour.
-pub(super) fn quarter(tenant: TenantId, number: u64) -> Vec<u8> {
+/// What a tenant has by number: a quarter of an hour, a stride of its log.
+pub(super) fn numbered(tenant: TenantId, number: u64) -> Vec<u8> {
     let mut key = scope(tenant);
     key.extend_from_slice(&number.to_be_bytes());
     key
 }
 
-/// The quarter of an hour that a key names.
-pub(super) fn number_of_quarter(key: &[u8]) -> Option<u64> {
+/// The number in a [`numbered`] key.
+pub(super) fn number_of(key: &[u8]) -> Option<u64> {
     key.split_last_chunk::<8>().map(|(_, number)| u64::from_be_bytes(*number))
 }
 

@@ -37,6 +37,7 @@ mod replay;
 mod rewriting;
 mod statistics;
 mod streams;
+mod summaries;
 
 #[cfg(test)]
 mod tests;
@@ -66,6 +67,7 @@ pub use replay::{Replayed, Until, fold, replay, replay_with};
 pub use rewriting::{encrypt_files, forget_places_of_output, rewrite_base};
 pub use statistics::Statistics;
 pub use streams::StreamPage;
+pub use summaries::bears_on;
 
 /// Every pair of a tree, in order, read `step` at a time.
 pub(crate) fn scan_all(

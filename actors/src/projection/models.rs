@@ -20,6 +20,7 @@ use super::keys;
 use super::quarters::{Quarters, QuartersFlush};
 use super::statistics::Statistics;
 use super::streams::{Notes, NotesFlush};
+use super::summaries::{Summaries, SummariesFlush};
 use crate::ports::{Storage, Tree, Write};
 
 /// The format of the read models. Another one makes them be built again from the event log.
@@ -34,6 +35,7 @@ pub(super) struct Models {
     pub(super) notes: Notes,
     pub(super) statistics: BTreeMap<TenantId, Statistics>,
     pub(super) quarters: Quarters,
+    pub(super) summaries: Summaries,
     /// Whether the storage has no quarters yet.
     lacks_quarters: bool,
     folded: BTreeMap<TenantId, Checkpoint>,
@@ -60,6 +62,7 @@ pub(super) struct ModelsFlush {
     executions: ExecutionsFlush,
     notes: NotesFlush,
     quarters: QuartersFlush,
+    summaries: SummariesFlush,
 }
 
 impl Models {
@@ -71,6 +74,8 @@ impl Models {
             if tree == Tree::Quarters && marker.is_none() {
                 // An earlier release left it. What is there is added up, which is much sooner done than to fold everything again.
                 models.lacks_quarters = true;
+            } else if tree == Tree::Summaries && marker.is_none() {
+                // The same; records without a summary are read when they may be wanted.
             } else if marker.as_deref() != Some(&[FORMAT]) {
                 return Self::reset(storage);
             }
@@ -96,8 +101,15 @@ impl Models {
     ) -> Self {
         let (dirty, unflushed) = (folded.keys().copied().collect(), open.len());
         let quarters = Quarters::of(&open);
-        let (executions, notes) = (Executions::open(open), Notes::default());
-        Self { executions, notes, statistics, quarters, lacks_quarters: false, folded, dirty, unflushed }
+        Self {
+            executions: Executions::open(open),
+            statistics,
+            quarters,
+            folded,
+            dirty,
+            unflushed,
+            ..Self::default()
+        }
     }
 
     /// The last record of a tenant that was folded.
@@ -135,6 +147,7 @@ impl Models {
         }
         let moved = self.executions.fold(record, storage)?;
         self.notes.fold(record);
+        self.summaries.fold(record, storage)?;
         let statistics = self.statistics.entry(tenant).or_default();
         if let Some(moved) = moved {
             statistics.moved(moved.before.map(|before| before.status), moved.after.status);
@@ -200,6 +213,7 @@ impl Models {
             executions: self.executions.flush_into(flush, batch),
             notes: self.notes.flush_into(batch),
             quarters: self.quarters.flush_into(batch),
+            summaries: self.summaries.flush_into(batch),
         };
         // Where nothing is deferred any more, the checkpoint is to say so.
         let grown = |(tenant, folded): (&TenantId, &Checkpoint)| {
@@ -224,6 +238,7 @@ impl Models {
         self.executions.flushed(&flush.executions);
         self.notes.flushed(&flush.notes);
         self.quarters.flushed(&flush.quarters);
+        self.summaries.flushed(&flush.summaries);
     }
 }
 

@@ -160,6 +160,8 @@ impl Runner {
                     if count == 0 {
                         return self.finish().await;
                     }
+                    // Actors on this thread go first: the log works on what they propose while this folds.
+                    tokio::task::yield_now().await;
                     for applied in entries.drain(..) {
                         self.fold(&applied)?;
                     }

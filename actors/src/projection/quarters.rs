@@ -83,7 +83,7 @@ impl Quarters {
         let figures = match self.changed.entry(key) {
             Slot::Occupied(known) => known.into_mut(),
             Slot::Vacant(vacant) => {
-                let stored = storage.get(Tree::Quarters, &keys::quarter(tenant, key.1))?;
+                let stored = storage.get(Tree::Quarters, &keys::numbered(tenant, key.1))?;
                 vacant.insert(stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default())
             }
         };
@@ -107,7 +107,7 @@ impl Quarters {
         batch.extend(flushing.iter().filter_map(|key| {
             let figures = self.changed.get(key)?;
             let value = (!figures.is_empty()).then(|| figures.encode());
-            Some(Write { tree: Tree::Quarters, key: keys::quarter(key.0, key.1), value })
+            Some(Write { tree: Tree::Quarters, key: keys::numbered(key.0, key.1), value })
         }));
         QuartersFlush(flushing)
     }
@@ -147,9 +147,9 @@ impl Quarters {
         limit: usize,
         batch: &mut Vec<Write>,
     ) -> Result<(), Failure> {
-        let (low, high) = (keys::quarter(tenant, 0), keys::quarter(tenant, number(cutoff)));
+        let (low, high) = (keys::numbered(tenant, 0), keys::numbered(tenant, number(cutoff)));
         for (key, _) in storage.scan(Tree::Quarters, &low, &high, limit, false)? {
-            let number = keys::number_of_quarter(&key);
+            let number = keys::number_of(&key);
             if number.is_some_and(|number| !self.changed.contains_key(&(tenant, number))) {
                 batch.push(Write { tree: Tree::Quarters, key, value: None });
             }
@@ -166,10 +166,10 @@ fn stored(
 ) -> Result<Vec<(u64, Vec<u8>)>, Failure> {
     let mut found = Vec::new();
     loop {
-        let (low, high) = (keys::quarter(tenant, range.start), keys::quarter(tenant, range.end));
+        let (low, high) = (keys::numbered(tenant, range.start), keys::numbered(tenant, range.end));
         let pairs = storage.scan(Tree::Quarters, &low, &high, SCAN, false)?;
         let was_full = pairs.len() == SCAN;
-        found.extend(pairs.into_iter().filter_map(|(key, row)| Some((keys::number_of_quarter(&key)?, row))));
+        found.extend(pairs.into_iter().filter_map(|(key, row)| Some((keys::number_of(&key)?, row))));
         match found.last() {
             Some((last, _)) if was_full => range.start = last + 1,
             _ => return Ok(found),

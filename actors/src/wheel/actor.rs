@@ -467,14 +467,15 @@ impl StreamHandler<Applied> for WheelActor {
         applied.records.iter().for_each(|record| turning.upkeep.breakers.hear(record));
         let slots = applied.records.iter().filter_map(|record| slot_of(&record.event));
         let pauses = &mut turning.upkeep.pauses;
-        let waits = applied.records.iter().filter_map(|record| waits_of(&record.event));
         let timers = &mut turning.timers;
         self.parts.machine.read(|replica| {
             for slot in slots {
                 timers.arm_slot(slot, replica);
                 replica.tasks().get(slot).into_iter().for_each(|task| pauses.note(task));
             }
-            for (execution, opened) in waits {
+            for (execution, opened) in
+                applied.records.iter().filter_map(|record| waits_of(&record.event, replica))
+            {
                 replica.execution(execution).into_iter().for_each(|open| timers.arm_waits(open, opened));
             }
             timers.drop_stale_waits(replica);

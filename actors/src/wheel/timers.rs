@@ -202,8 +202,17 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
 }
 
 /// The execution that waits for something since an event, and whether it was opened by it.
-pub(super) fn waits_of(event: &Event) -> Option<(ExecutionId, bool)> {
+pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId, bool)> {
     match event {
+        // Among a million, a task is found much sooner than its execution.
+        Event::TaskScheduled { slot, task, task_version, .. }
+            if replica.tasks().get(*slot).is_some_and(|now| {
+                let timeout = now.rules.queue_timeout.or(now.rules.execution_timeout);
+                (now.id, now.version, timeout) == (*task, *task_version, None)
+            }) =>
+        {
+            None
+        }
         Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
             Some((*execution, true))
         }

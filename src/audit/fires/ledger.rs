@@ -152,6 +152,17 @@ impl Ledger {
         self.courses.insert(task, course);
     }
 
+    /// Takes for granted what a calendar holds.
+    pub fn assume_calendar(&mut self, name: Arc<str>, calendar: Arc<Calendar>) {
+        self.calendars.insert(name, calendar);
+    }
+
+    /// Whether it is known what a calendar holds.
+    #[must_use]
+    pub fn knows_calendar(&self, name: &str) -> bool {
+        self.calendars.contains_key(name)
+    }
+
     /// Whether a definition that was taken names calendars: then the tenant's whole chain says what they held, and the stream
     /// of a task does not.
     #[must_use]

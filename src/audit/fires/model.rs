@@ -9,7 +9,7 @@ use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde_json::json;
 
-use super::{Fire, FireStatus, Range, Totals};
+use super::{Fire, FireStatus, Ledger, Range, Totals};
 use crate::json as text;
 use crate::security::Role;
 use crate::service::fires::FiresQuery;
@@ -154,6 +154,7 @@ fn refusable(done: Result<(), ServiceError>) {
 /// Lives through a row of changes; returns what became of every instant.
 async fn live(seed: u64) -> Vec<Fire> {
     let (node, mut choices) = (TestNode::start(), Choices(seed));
+    let ((), mut log) = node.machine.subscribe(|_, _| ());
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Admin]);
     let mut tasks = Vec::new();
@@ -166,6 +167,11 @@ async fn live(seed: u64) -> Vec<Fire> {
             tasks.push(node.service.create_task(&ada, checked).await.expect("created").id);
         }
         if choices.below(4) == 0 {
+            // One that nobody changes.
+            node.service.create_task(&ada, checked(&node, &mut choices)).await.expect("created");
+        }
+        // Calendars that change have the whole log read.
+        if choices.below(4) == 0 && seed.is_multiple_of(2) {
             refusable(node.carry_out(&ada, on_a_calendar(&mut choices)).await);
         }
         let mut left = Vec::new();
@@ -180,6 +186,13 @@ async fn live(seed: u64) -> Vec<Fire> {
     let range = Range { from: NOW.minus(Span::hours(1)), to: node.service.now().plus(Span::hours(1)) };
     let query = FiresQuery { range, task: None, after: None, limit: 100_000 };
     let page = node.service.audit_fires(&ada, None, &query).await.expect("an account");
+    let tenant = node.machine.read(|replica| replica.tenant_number("acme")).expect("there");
+    let mut ledger = Ledger::new(range, None, query.limit);
+    while let Ok(applied) = log.try_recv() {
+        let own = applied.records.iter().filter(|record| record.header.tenant == tenant);
+        own.for_each(|record| ledger.take(record).expect("few"));
+    }
+    assert_eq!(page.fires, ledger.close(page.as_of).expect("few"), "seed {seed}");
     let amiss = page.fires.iter().filter(|fire| fire.is_amiss());
     let amiss: Vec<String> = amiss.map(|fire| format!("{fire:?}")).collect();
     assert!(amiss.is_empty(), "seed {seed}:\n{}", amiss.join("\n"));
@@ -193,20 +206,28 @@ async fn live(seed: u64) -> Vec<Fire> {
         let next = next.first().map(|next| next.at).filter(|next| range.holds(*next));
         assert_eq!(pending.map(|fire| fire.at), next, "seed {seed}, task {task}");
     }
-    // A part is told as the whole is, whichever events are read for it.
-    for _ in 0..4 {
-        let from = NOW.plus(Span::minutes(choices.below(180)));
-        let to = from.plus(Span::minutes(1 + choices.below(120))).min(range.to);
-        if to <= from {
+    check_parts(&node, &mut choices, &page.fires, query).await;
+    page.fires
+}
+
+/// A part is told as the whole is, whichever events are read for it.
+async fn check_parts(node: &TestNode, choices: &mut Choices, all: &[Fire], whole: FiresQuery) {
+    let ada = caller("ada", "acme", &[Role::Admin]);
+    let tasks: Vec<TaskId> = all.iter().map(|fire| fire.task).collect();
+    for _ in 0..12 {
+        let from = NOW.plus(Span::minutes(choices.below(240)));
+        let longest = choices.of(&[3, 120]);
+        let range =
+            Range { from, to: from.plus(Span::minutes(1 + choices.below(longest))).min(whole.range.to) };
+        if range.to <= from {
             continue;
         }
-        let part = Range { from, to };
-        let query = FiresQuery { range: part, ..query };
+        let task = (choices.below(3) == 0).then(|| choices.of(&tasks));
+        let query = FiresQuery { range, task, ..whole };
         let told = node.service.audit_fires(&ada, None, &query).await.expect("an account").fires;
-        let wanted: Vec<&Fire> = page.fires.iter().filter(|fire| part.holds(fire.at)).collect();
-        assert_eq!(told.iter().collect::<Vec<_>>(), wanted, "seed {seed}, {part:?}");
+        let is_wanted = |fire: &&Fire| range.holds(fire.at) && task.is_none_or(|task| task == fire.task);
+        assert_eq!(told, all.iter().filter(is_wanted).cloned().collect::<Vec<_>>(), "{query:?}");
     }
-    page.fires
 }
 
 #[actix_web::test]

@@ -191,3 +191,14 @@ fn a_key_set_checks_by_key_id_and_kind() {
 fn key_material_is_never_shown() {
     assert_eq!(format!("{:?}", keys(SECRET)), "Keys { checks: [HS256], signs: true }");
 }
+
+#[test]
+fn a_token_that_was_good_is_refused_once_it_has_expired_or_its_key_is_gone() {
+    let [keys, newer] = [b'a', b'b'].map(|letter| Keys::from_bytes(&[letter; 32]).expect("a secret"));
+    let at = |seconds: i64| Timestamp(1_800_000_000_000 + seconds * 1_000);
+    let token = keys.mint("ada", "acme", &[Role::Admin], Duration::from_secs(60), at(0)).expect("signed");
+    keys.verify(&token, at(1)).expect("good");
+    assert_eq!(keys.verify(&token, at(100)), Err(TokenError::Expired));
+    keys.clone().replace(&newer);
+    assert_eq!(keys.verify(&token, at(2)), Err(TokenError::Signature));
+}

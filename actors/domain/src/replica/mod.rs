@@ -32,6 +32,7 @@ pub mod placement;
 mod publications;
 mod quotas;
 mod restoring;
+pub mod schedule_index;
 pub mod security;
 pub mod slots;
 pub mod snapshot;
@@ -271,6 +272,12 @@ impl Replica {
     #[must_use]
     pub fn tasks(&self) -> &Slots {
         &self.tasks
+    }
+
+    /// How many definitions came, of all tasks.
+    #[must_use]
+    pub fn revisions(&self) -> u64 {
+        self.revisions
     }
 
     /// An open execution.

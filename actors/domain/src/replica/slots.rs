@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use crate::task::sealed::Sealed;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
 
@@ -23,9 +24,16 @@ pub struct Slots {
     occupied: usize,
 }
 
-/// The tasks of consecutive slots, and the first instant of them if somebody asked since they changed.
+/// The tasks of consecutive slots, and what somebody asked about all of them since they changed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Chunk(pub Vec<Option<Task>>, #[serde(skip)] OnceLock<Option<Timestamp>>);
+pub struct Chunk(pub Vec<Option<Task>>, #[serde(skip)] Known);
+
+#[derive(Clone, Debug, Default)]
+struct Known {
+    earliest: OnceLock<Option<Timestamp>>,
+    revision: OnceLock<u64>,
+    has_overrides: OnceLock<bool>,
+}
 
 impl PartialEq for Chunk {
     fn eq(&self, other: &Self) -> bool {
@@ -39,16 +47,34 @@ impl Chunk {
     /// No task here fires before that; none of them fires at all if it is none.
     #[must_use]
     pub fn earliest(&self) -> Option<Timestamp> {
-        *self.1.get_or_init(|| {
+        *self.1.earliest.get_or_init(|| {
             let active = self.0.iter().flatten().filter(|task| task.phase() == Phase::Active);
             // What was moved may run before its task's next instant.
             active.flat_map(|task| task.next.into_iter().chain(task.next_moved().map(|(to, _)| to))).min()
         })
     }
 
+    /// The newest revision of a task here: it grows with each definition that comes.
+    pub(super) fn revision(&self) -> u64 {
+        *self.1.revision.get_or_init(|| self.0.iter().flatten().map(|task| task.revision).max().unwrap_or(0))
+    }
+
+    /// Whether somebody skipped or moved a coming occurrence of a task here.
+    pub(super) fn has_overrides(&self) -> bool {
+        *self
+            .1
+            .has_overrides
+            .get_or_init(|| self.0.iter().flatten().any(|task| !task.activity.overrides.is_empty()))
+    }
+
+    /// Lets the definitions share one allocation, which takes a quarter less than one for each.
+    pub(super) fn pack(&mut self) {
+        Sealed::pack(self.0.iter_mut().flatten().map(|task| &mut task.definition));
+    }
+
     fn change(self: &mut Arc<Self>) -> &mut Vec<Option<Task>> {
         let chunk = Arc::make_mut(self);
-        chunk.1 = OnceLock::new();
+        chunk.1 = Known::default();
         &mut chunk.0
     }
 }
@@ -88,10 +114,11 @@ impl Slots {
 
     /// Puts a task into a slot, in place of what was there.
     pub fn put(&mut self, slot: u32, task: Task) {
+        let fills_chunk = self.length <= slot && slot as usize % CHUNK == CHUNK - 1;
         while self.length <= slot {
             self.free.insert(self.length);
             if (self.length as usize).is_multiple_of(CHUNK) {
-                self.chunks.push(Arc::new(Chunk(Vec::with_capacity(CHUNK), OnceLock::new())));
+                self.chunks.push(Arc::new(Chunk(Vec::with_capacity(CHUNK), Known::default())));
             }
             let chunk = self.length as usize / CHUNK;
             self.chunks[chunk].change().push(None);
@@ -101,6 +128,9 @@ impl Slots {
         let place = &mut self.chunks[slot as usize / CHUNK].change()[slot as usize % CHUNK];
         if place.replace(task).is_none() {
             self.occupied += 1;
+        }
+        if fills_chunk {
+            Arc::make_mut(&mut self.chunks[slot as usize / CHUNK]).pack();
         }
     }
 

@@ -167,6 +167,7 @@ impl Replica {
         for _ in 0..header.chunks {
             let mut chunk: Chunk = read_part("snapshot tasks", reader)?;
             chunk.0.iter_mut().flatten().for_each(|task| interned.share(task));
+            chunk.pack();
             chunks.push(chunk);
         }
         let tasks = Slots::from_chunks(chunks);

@@ -3,62 +3,117 @@
 //! Today every body is in clear (scheme 0). The envelope is there from the first record on, so that bodies can later be
 //! sealed under a tenant's key, and deleted by deleting the key, without a new format. Hash chains cover a digest of it.
 
+use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::de::Visitor;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::definition::{Definition, Heading};
 use crate::codec::{self, CodecError};
 use crate::limits::EVENT_BYTES_MAX;
 
-/// A body in its envelope.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Envelope", into = "Envelope")]
-pub struct Sealed(Body);
+/// Bytes of the longest body that shares an allocation: a longer one gains little, and would stay when it is replaced.
+const PACKED_BYTES_MAX: usize = 1_024;
 
-/// Every task holds one: what is in clear, as nearly all of it is, has no room for a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Body {
-    Clear(Arc<[u8]>),
-    Locked(Arc<Envelope>),
+/// A body in its envelope.
+#[derive(Clone)]
+pub struct Sealed {
+    envelope: Arc<Envelope>,
+    /// Where the body is among the bytes there, which may be those of [several](Sealed::pack).
+    place: Range<u32>,
 }
 
-const _: () = assert!(size_of::<Sealed>() == size_of::<Arc<[u8]>>());
+// Every task holds one.
+const _: () = assert!(size_of::<Sealed>() == 16);
 
 /// What is encoded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct Envelope {
     /// How the bytes are sealed: 0 is in clear.
     scheme: u8,
     /// The key under which they are sealed; 0 with scheme 0.
     key: u32,
-    /// The body.
-    bytes: Arc<[u8]>,
+    #[serde(deserialize_with = "read_bytes")]
+    bytes: Box<[u8]>,
+}
+
+/// The same for one body, where it lies.
+#[derive(Debug, PartialEq, Serialize)]
+struct View<'a> {
+    scheme: u8,
+    key: u32,
+    #[serde(serialize_with = "write_bytes")]
+    bytes: &'a [u8],
+}
+
+/// The same encoding as that of a list of bytes, copied at once.
+fn write_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
+}
+
+fn read_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[u8]>, D::Error> {
+    struct Bytes;
+    impl Visitor<'_> for Bytes {
+        type Value = Box<[u8]>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str("bytes")
+        }
+
+        fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Self::Value, E> {
+            Ok(bytes.into())
+        }
+    }
+    if deserializer.is_human_readable() {
+        Box::deserialize(deserializer)
+    } else {
+        deserializer.deserialize_bytes(Bytes)
+    }
 }
 
 impl From<Envelope> for Sealed {
     fn from(envelope: Envelope) -> Self {
-        Self(match envelope {
-            Envelope { scheme: 0, key: 0, bytes } => Body::Clear(bytes),
-            locked => Body::Locked(Arc::new(locked)),
-        })
-    }
-}
-
-impl From<Sealed> for Envelope {
-    fn from(sealed: Sealed) -> Self {
-        match sealed.0 {
-            Body::Clear(bytes) => Self { scheme: 0, key: 0, bytes },
-            Body::Locked(locked) => Arc::unwrap_or_clone(locked),
+        // Bodies are bounded by the size of a command.
+        Self {
+            place: 0..u32::try_from(envelope.bytes.len()).unwrap_or(u32::MAX),
+            envelope: Arc::new(envelope),
         }
     }
 }
+
+impl Serialize for Sealed {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.view().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Sealed {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Envelope::deserialize(deserializer).map(Self::from)
+    }
+}
+
+impl fmt::Debug for Sealed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Sealed").field(&self.view()).finish()
+    }
+}
+
+impl PartialEq for Sealed {
+    fn eq(&self, other: &Self) -> bool {
+        self.view() == other.view()
+    }
+}
+
+impl Eq for Sealed {}
 
 impl Sealed {
     /// Puts bytes into an envelope, in clear.
     #[must_use]
     pub fn in_clear(bytes: Vec<u8>) -> Self {
-        Self(Body::Clear(bytes.into()))
+        Envelope { scheme: 0, key: 0, bytes: bytes.into() }.into()
     }
 
     /// Puts bytes into an envelope that were sealed by `scheme`, which is not 0, under `key`.
@@ -70,9 +125,25 @@ impl Sealed {
     /// The scheme, the key and the bytes, if it is not in clear.
     #[must_use]
     pub fn lock(&self) -> Option<(u8, u32, &[u8])> {
-        match &self.0 {
-            Body::Locked(locked) if locked.scheme != 0 => Some((locked.scheme, locked.key, &locked.bytes)),
-            _ => None,
+        let View { scheme, key, bytes } = self.view();
+        (scheme != 0).then_some((scheme, key, bytes))
+    }
+
+    fn view(&self) -> View<'_> {
+        let Envelope { scheme, key, bytes } = &*self.envelope;
+        View { scheme: *scheme, key: *key, bytes: &bytes[self.place.start as usize..self.place.end as usize] }
+    }
+
+    /// Lets short bodies in clear share one allocation, which lives as long as any of them. They stay equal to what they were.
+    pub(crate) fn pack<'a>(bodies: impl Iterator<Item = &'a mut Self>) {
+        let fits = |body: &&mut Self| matches!(body.view(), View { scheme: 0, key: 0, bytes } if bytes.len() <= PACKED_BYTES_MAX);
+        let bodies: Vec<_> = bodies.filter(fits).collect();
+        let all = Self::in_clear(bodies.iter().map(|body| body.view().bytes).collect::<Vec<_>>().concat());
+        let mut start = 0;
+        for body in bodies {
+            let place = start..start + (body.place.end - body.place.start);
+            start = place.end;
+            *body = Self { envelope: all.envelope.clone(), place };
         }
     }
 
@@ -118,12 +189,9 @@ impl Sealed {
     /// # Errors
     /// [`CodecError::UnknownVersion`] when it is sealed in a way that this program does not know.
     pub fn open(&self) -> Result<&[u8], CodecError> {
-        match &self.0 {
-            Body::Clear(bytes) => Ok(bytes),
-            Body::Locked(locked) => match locked.scheme {
-                0 => Ok(&locked.bytes),
-                found => Err(CodecError::UnknownVersion { what: "sealed body", found }),
-            },
+        match self.view() {
+            View { scheme: 0, bytes, .. } => Ok(bytes),
+            View { scheme: found, .. } => Err(CodecError::UnknownVersion { what: "sealed body", found }),
         }
     }
 }
@@ -144,6 +212,17 @@ mod tests {
             assert_eq!(codec::encode(&sealed), bytes);
             assert_eq!(sealed.open().ok(), (scheme == 0).then_some(&b"body"[..]));
         }
+    }
+
+    #[test]
+    fn packed_bodies_are_written_as_they_were() {
+        let clear = [vec![1, 2], Vec::new(), vec![3; 2_000], vec![4]].map(Sealed::in_clear);
+        let before = [&clear[..], &[Sealed::locked(1, 7, vec![5])]].concat();
+        let mut packed = before.clone();
+        Sealed::pack(packed.iter_mut());
+        assert_eq!(codec::encode(&packed), codec::encode(&before));
+        assert_eq!(packed, before);
+        assert_eq!(*packed[0].envelope.bytes, [1, 2, 4]);
     }
 
     #[test]

@@ -1,0 +1,175 @@
+//! A min-max index of the event log: for each stride of a tenant's records, the first and the last instant of a schedule that they bear on.
+//!
+//! Invariant: a summary may say too much, never too little. A stride without one, as earlier releases left them, bears on every instant.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as Slot;
+use std::ops::Range;
+
+use escapement_domain::codec;
+use escapement_domain::event::Event;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::TenantId;
+use escapement_domain::record::Record;
+use escapement_domain::timestamp::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::failure::Failure;
+use super::handle::Projections;
+use super::keys;
+use crate::ports::{Storage, Tree, Write};
+
+/// Records of one summary.
+const STRIDE: u64 = 512;
+/// Rows that one look at the storage takes.
+const SCAN: usize = 4_096;
+
+/// A tenant and the number of a stride.
+type Key = (TenantId, u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Summary {
+    first: Timestamp,
+    last: Timestamp,
+}
+
+impl Summary {
+    const NOTHING: Self = Self { first: Timestamp(i64::MAX), last: Timestamp(i64::MIN) };
+    const EVERYTHING: Self = Self { first: Timestamp(i64::MIN), last: Timestamp(i64::MAX) };
+
+    fn of(event: &Event) -> Self {
+        match event {
+            Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
+                match occurrence {
+                    Occurrence::Scheduled(at) => Self { first: *at, last: *at },
+                    Occurrence::Moved(_) => Self::EVERYTHING,
+                    _ => Self::NOTHING,
+                }
+            }
+            Event::TaskMissed { first, last, .. } | Event::TaskSuppressed { first, last, .. } => {
+                Self { first: *first, last: *last }
+            }
+            Event::TaskUpdated { .. }
+            | Event::TaskPaused { .. }
+            | Event::TaskResumed { .. }
+            | Event::TaskDeleted { .. }
+            | Event::TaskOccurrenceChanged { .. }
+            | Event::TaskMoved { .. }
+            | Event::TaskReplanned { .. }
+            | Event::CalendarPut { .. }
+            | Event::CalendarDeleted { .. }
+            | Event::Corrected(_) => Self::EVERYTHING,
+            _ => Self::NOTHING,
+        }
+    }
+
+    fn overlaps(self, instants: &Range<Timestamp>) -> bool {
+        self.first < instants.end && instants.start <= self.last
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Failure> {
+        codec::decode::<_, 32>("summary", bytes)
+            .map_err(|error| Failure::Row { tree: Tree::Summaries.name(), detail: error.to_string() })
+    }
+}
+
+/// Whether an event settles one of some instants, or changes a schedule. The creation of a task does neither.
+#[must_use]
+pub fn bears_on(event: &Event, instants: &Range<Timestamp>) -> bool {
+    Summary::of(event).overlaps(instants)
+}
+
+/// The summaries that changed since they were written.
+#[derive(Debug, Default)]
+pub(super) struct Summaries(BTreeMap<Key, Summary>);
+
+/// The summaries that went into a batch.
+#[derive(Debug)]
+pub(super) struct SummariesFlush(BTreeMap<Key, Summary>);
+
+impl Summaries {
+    pub(super) fn fold(&mut self, record: &Record, storage: &dyn Storage) -> Result<(), Failure> {
+        let (tenant, before) = (record.header.tenant, record.header.sequence - 1);
+        if record.ends_tenant() {
+            // What it said is erased.
+            self.0.extend((0..=before / STRIDE).map(|stride| ((tenant, stride), Summary::EVERYTHING)));
+        }
+        let summary = match self.0.entry((tenant, before / STRIDE)) {
+            Slot::Occupied(known) => known.into_mut(),
+            Slot::Vacant(vacant) if before.is_multiple_of(STRIDE) => vacant.insert(Summary::NOTHING),
+            Slot::Vacant(vacant) => {
+                let stored = storage.get(Tree::Summaries, &keys::numbered(tenant, before / STRIDE))?;
+                vacant.insert(stored.map_or(Ok(Summary::EVERYTHING), |bytes| Summary::decode(&bytes))?)
+            }
+        };
+        let new = Summary::of(&record.event);
+        *summary = Summary { first: summary.first.min(new.first), last: summary.last.max(new.last) };
+        Ok(())
+    }
+
+    pub(super) fn flush_into(&self, batch: &mut Vec<Write>) -> SummariesFlush {
+        batch.extend(self.0.iter().map(|((tenant, stride), summary)| Write {
+            tree: Tree::Summaries,
+            key: keys::numbered(*tenant, *stride),
+            value: (*summary != Summary::EVERYTHING).then(|| codec::encode(summary)),
+        }));
+        SummariesFlush(self.0.clone())
+    }
+
+    /// Forgets what was written and has not changed since.
+    pub(super) fn flushed(&mut self, flush: &SummariesFlush) {
+        self.0.retain(|key, summary| flush.0.get(key) != Some(summary));
+    }
+}
+
+/// Adds to a batch the removal of the summaries of records up to a sequence, which were let go.
+pub(super) fn remove_through(
+    storage: &dyn Storage,
+    (tenant, sequence): (TenantId, u64),
+    batch: &mut Vec<Write>,
+) -> Result<(), Failure> {
+    let [low, high] = [0, sequence / STRIDE].map(|stride| keys::numbered(tenant, stride));
+    let old = storage.scan(Tree::Summaries, &low, &high, usize::MAX, false)?;
+    batch.extend(old.into_iter().map(|(key, _)| Write { tree: Tree::Summaries, key, value: None }));
+    Ok(())
+}
+
+impl Projections {
+    /// Ranges of sequences, in order, which hold all folded records of a tenant after a sequence that [bear on](bears_on) some instants.
+    ///
+    /// # Errors
+    /// [`Failure`] when the storage fails or a row cannot be read.
+    pub fn bearing_on(
+        &self,
+        tenant: TenantId,
+        after: u64,
+        instants: &Range<Timestamp>,
+    ) -> Result<Vec<Range<u64>>, Failure> {
+        let core = self.core();
+        let head = core.models.read().folded(tenant).sequence;
+        let (mut found, end) = (Vec::<Range<u64>>::new(), head.div_ceil(STRIDE));
+        for low in (after / STRIDE..end).step_by(SCAN) {
+            let high = end.min(low + SCAN as u64);
+            // Held meanwhile, so that nothing leaves memory between the two looks.
+            let models = core.models.read();
+            let [from, to] = [low, high].map(|stride| keys::numbered(tenant, stride));
+            let stored = core.storage.scan(Tree::Summaries, &from, &to, SCAN, false)?;
+            let mut stored = stored.iter().peekable();
+            for stride in low..high {
+                let row = stored.next_if(|(key, _)| keys::number_of(key) == Some(stride));
+                let row = row.map_or(Ok(Summary::EVERYTHING), |(_, bytes)| Summary::decode(bytes))?;
+                let records = after.max(stride * STRIDE) + 1..head.min((stride + 1) * STRIDE) + 1;
+                if records.is_empty()
+                    || !models.summaries.0.get(&(tenant, stride)).unwrap_or(&row).overlaps(instants)
+                {
+                    continue;
+                }
+                match found.last_mut() {
+                    Some(last) if last.end == records.start => last.end = records.end,
+                    _ => found.push(records),
+                }
+            }
+        }
+        Ok(found)
+    }
+}
