@@ -13,7 +13,7 @@ use crate::command_line::failure::Failure;
 use crate::command_line::system::Stopwatch;
 
 /// How long nodes may settle before their memory is read.
-const SETTLING: Duration = Duration::from_secs(2);
+const SETTLING: Duration = Duration::from_secs(5);
 const BYTES_PER_MIB: f64 = 1_048_576.0;
 /// How long the first answer may take once the nodes are ready.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(60);

@@ -6,6 +6,7 @@
 //! occurrence lost, doubled or early fails. Absent on purpose: knowledge of the nodes' insides; it is a client.
 
 mod creates;
+mod failover;
 mod fires;
 mod idle;
 mod lateness;
@@ -41,6 +42,8 @@ const RATE_MAX: u64 = 1_000_000;
 const SECONDS_MAX: u64 = 86_400;
 /// Connections at most.
 const CLIENTS_MAX: u64 = 15_000;
+/// Leaders that are killed at most.
+const KILLS_MAX: u64 = 10_000;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -49,6 +52,7 @@ Examples:
   escapement bench lateness --rate 1000 --seconds 30
   escapement bench memory --tasks 1000000
   escapement bench restart --tasks 1000000
+  escapement bench failover --nodes 3 --kills 100
   escapement bench running --tasks 5000
   escapement bench programs --tasks 1000
   escapement bench idle --clients 10000 --seconds 30
@@ -88,6 +92,9 @@ pub struct BenchCommand {
     /// For how long [creates, lateness, idle, storage]
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
+    /// How often to kill the leader [failover]
+    #[arg(long, default_value = "20", value_parser = clap::value_parser!(u64).range(1..=KILLS_MAX))]
+    kills: u64,
     /// Where the nodes keep their data [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -106,6 +113,8 @@ enum Bench {
     Memory,
     /// From kill -9 to readiness and the first answer
     Restart,
+    /// From kill -9 of the leader to the next fire
+    Failover,
     /// Attempts at once, each a call that takes ten seconds, and the memory they take
     Running,
     /// Programs at once that take twenty seconds, the memory the node takes, and what is left of them
@@ -134,10 +143,18 @@ impl BenchCommand {
             Bench::Programs => {
                 Some("`bench programs` counts processes: it only can for nodes that it started")
             }
+            Bench::Failover => {
+                Some("`bench failover` kills its nodes: it only does that to those that it started")
+            }
             _ => None,
         };
         if let Some(reason) = own_only.filter(|_| connection.address.is_some()) {
             return Err(Failure::Usage(reason.into()));
+        }
+        if self.bench == Bench::Failover && self.nodes < 3 {
+            return Err(Failure::Usage(
+                "`bench failover` needs nodes that can take over: add --nodes 3".into(),
+            ));
         }
         crate::executor::take_all_descriptors();
         let report = runtime()?.block_on(async {
@@ -201,6 +218,11 @@ impl BenchCommand {
             Bench::Programs => {
                 if let Some(nodes) = own.as_deref() {
                     programs::measure(load, self.tasks, nodes, &mut report).await?;
+                }
+            }
+            Bench::Failover => {
+                if let Some(nodes) = own.as_deref_mut() {
+                    failover::measure(load, self.kills, nodes, &mut report).await?;
                 }
             }
             Bench::Memory => memory::fill(load, self.tasks, own.as_deref(), &mut report).await?,

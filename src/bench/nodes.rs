@@ -116,9 +116,9 @@ impl Nodes {
         &self.directory
     }
 
-    /// Starts every node and waits until each is ready.
+    /// Starts every node that does not run, and waits until each is ready.
     pub(super) async fn start(&mut self) -> Result<(), Failure> {
-        for node in &mut self.nodes {
+        for node in self.nodes.iter_mut().filter(|node| node.process.is_none()) {
             node.start()?;
         }
         for node in &mut self.nodes {
@@ -129,13 +129,12 @@ impl Nodes {
 
     /// Kills every node at once, as a power cut would.
     pub(super) fn kill(&mut self) {
-        for node in &mut self.nodes {
-            if let Some(mut process) = node.process.take() {
-                // It can only have ended by itself.
-                let _ = process.kill();
-                let _ = process.wait();
-            }
-        }
+        self.nodes.iter_mut().for_each(Node::kill);
+    }
+
+    /// Kills the node with a number.
+    pub(super) fn kill_one(&mut self, id: u64) {
+        (1..).zip(&mut self.nodes).filter(|(number, _)| *number == id).for_each(|(_, node)| node.kill());
     }
 
     /// How to reach each node, as an administrator.
@@ -204,6 +203,14 @@ impl Drop for Nodes {
 }
 
 impl Node {
+    fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            // It can only have ended by itself.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+
     fn start(&mut self) -> Result<(), Failure> {
         let program = std::env::current_exe()
             .map_err(|error| Failure::stopped(format!("cannot find this program: {error}")))?;

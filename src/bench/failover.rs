@@ -1,0 +1,82 @@
+//! `bench failover`: the leader is killed again and again while tasks fire; from each kill until a later fire can be read.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use escapement_domain::timestamp::{Span, Timestamp};
+use serde_json::{Value, json};
+
+use super::load::{Load, ahead, sleep_until};
+use super::nodes::Nodes;
+use super::report::Report;
+use super::statistics::Samples;
+use crate::command_line::client::Request;
+use crate::command_line::failure::Failure;
+use crate::command_line::progress::Progress;
+use crate::command_line::system::{self, Stopwatch};
+
+/// Tasks that each fire every second, evenly spread.
+const TASKS: u64 = 50;
+/// How often to look whether something has fired.
+const LOOK: Duration = Duration::from_millis(10);
+/// How long all nodes run between two kills, and after the last one.
+const CALM: Duration = Duration::from_secs(1);
+/// How long the cluster may stand still.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Measures.
+pub(super) async fn measure(
+    load: &Load,
+    kills: u64,
+    nodes: &mut Nodes,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    load.create_all("creating", TASKS, definition).await?;
+    let (first, whole) = (ahead(LOOK), Stopwatch::start());
+    let (mut gaps, mut progress) = (Samples::default(), Progress::new("leaders killed"));
+    for killed in 1..=kills {
+        sleep_until(ahead(CALM)).await;
+        let status = load.client().ask(&Request::get(["api", "cluster", "status"])).await?.json()?;
+        let leader = status["leader"].as_u64().ok_or_else(|| Failure::stopped("no node leads"))?;
+        let gap = Stopwatch::start();
+        nodes.kill_one(leader);
+        await_fire(load, Timestamp(system::now().0 + 1)).await?;
+        gaps.add(gap.elapsed_ms());
+        nodes.start().await?;
+        progress.show(killed, kills);
+    }
+    let seconds = whole.elapsed().as_secs();
+    await_fire(load, ahead(CALM)).await?;
+    let fires = load.fires(first, first.plus(Span(seconds * 1_000 - 1)), seconds * TASKS).await?;
+    let occurrences: BTreeSet<_> = fires.iter().map(|fire| (fire.task, fire.scheduled_at)).collect();
+    report.tasks = Some(TASKS);
+    report.seconds = whole.elapsed().as_secs_f64();
+    (report.p50_ms, report.p99_ms) = gaps.p50_p99().unzip();
+    report.lost = Some((seconds * TASKS).saturating_sub(occurrences.len() as u64));
+    report.doubled = Some((fires.len() - occurrences.len()) as u64);
+    Ok(())
+}
+
+/// Waits until any node has an execution for this instant or a later one.
+async fn await_fire(load: &Load, from: Timestamp) -> Result<(), Failure> {
+    let request = Request::get(["api", "executions", ""]).query("from", Some(from)).query("limit", Some(1));
+    let waited = Stopwatch::start();
+    while waited.elapsed() < PATIENCE {
+        if let Ok((_, _, body)) = load.client().ask_once(&request).await
+            && serde_json::from_str::<Value>(&body).is_ok_and(|page| page["items"][0].is_object())
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    Err(Failure::stopped(format!("nothing fired for {} s", PATIENCE.as_secs())))
+}
+
+fn definition(number: u64) -> Value {
+    let anchor = Timestamp::MIN.plus(Span(number * 1_000 / TASKS));
+    json!({
+        "name": format!("bench failover {number}"), "overlap": "allow",
+        "trigger": { "type": "interval", "every": "1s", "anchor": anchor.to_string() },
+        "action": { "type": "builtin", "operation": "noop" },
+    })
+}
