@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use escapement::store::{SledStorage, StorageOptions};
+use escapement::store::{SledStorage, StorageOptions, keys_left_at};
 use escapement_actors::ports::{Storage as _, Tree};
 use serde_json::Value;
 
@@ -63,7 +63,8 @@ fn directories(place: &Path) -> Vec<PathBuf> {
 /// The read models in a data directory.
 fn storage(data: &Path) -> SledStorage {
     let place = directories(data).into_iter().find(|place| place.join("db").is_file());
-    SledStorage::open(&place.expect("a database"), &StorageOptions::default()).expect("it opens")
+    let options = StorageOptions { keys: keys_left_at(data).expect("its keys"), ..StorageOptions::default() };
+    SledStorage::open(&place.expect("a database"), &options).expect("it opens")
 }
 
 /// The files with a tenant's events.

@@ -4,6 +4,7 @@
 use escapement_actors::intent::Intent;
 use escapement_domain::command::{Change, Programs, Request};
 use escapement_domain::identifier::TaskId;
+use escapement_domain::record::Record;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -187,12 +188,10 @@ async fn live(seed: u64) -> Vec<Fire> {
     let query = FiresQuery { range, task: None, after: None, limit: 100_000 };
     let page = node.service.audit_fires(&ada, None, &query).await.expect("an account");
     let tenant = node.machine.read(|replica| replica.tenant_number("acme")).expect("there");
-    let mut ledger = Ledger::new(range, None, query.limit);
-    while let Ok(applied) = log.try_recv() {
-        let own = applied.records.iter().filter(|record| record.header.tenant == tenant);
-        own.for_each(|record| ledger.take(record).expect("few"));
-    }
-    assert_eq!(page.fires, ledger.close(page.as_of).expect("few"), "seed {seed}");
+    let applied: Vec<_> = std::iter::from_fn(|| log.try_recv().ok()).collect();
+    let records = applied.iter().flat_map(|applied| applied.records.iter());
+    let records: Vec<&Record> = records.filter(|record| record.header.tenant == tenant).collect();
+    assert_eq!(page.fires, by_whole_log(&records, &query, page.as_of), "seed {seed}");
     let amiss = page.fires.iter().filter(|fire| fire.is_amiss());
     let amiss: Vec<String> = amiss.map(|fire| format!("{fire:?}")).collect();
     assert!(amiss.is_empty(), "seed {seed}:\n{}", amiss.join("\n"));
@@ -206,12 +205,24 @@ async fn live(seed: u64) -> Vec<Fire> {
         let next = next.first().map(|next| next.at).filter(|next| range.holds(*next));
         assert_eq!(pending.map(|fire| fire.at), next, "seed {seed}, task {task}");
     }
-    check_parts(&node, &mut choices, &page.fires, query).await;
+    check_parts(&node, &mut choices, &page.fires, &records, query).await;
     page.fires
 }
 
+fn by_whole_log(records: &[&Record], query: &FiresQuery, as_of: Timestamp) -> Vec<Fire> {
+    let mut ledger = Ledger::new(query.range, query.task, query.limit);
+    records.iter().for_each(|record| ledger.take(record).expect("few"));
+    ledger.close(as_of).expect("few")
+}
+
 /// A part is told as the whole is, whichever events are read for it.
-async fn check_parts(node: &TestNode, choices: &mut Choices, all: &[Fire], whole: FiresQuery) {
+async fn check_parts(
+    node: &TestNode,
+    choices: &mut Choices,
+    all: &[Fire],
+    records: &[&Record],
+    whole: FiresQuery,
+) {
     let ada = caller("ada", "acme", &[Role::Admin]);
     let tasks: Vec<TaskId> = all.iter().map(|fire| fire.task).collect();
     for _ in 0..12 {
@@ -224,9 +235,13 @@ async fn check_parts(node: &TestNode, choices: &mut Choices, all: &[Fire], whole
         }
         let task = (choices.below(3) == 0).then(|| choices.of(&tasks));
         let query = FiresQuery { range, task, ..whole };
-        let told = node.service.audit_fires(&ada, None, &query).await.expect("an account").fires;
-        let is_wanted = |fire: &&Fire| range.holds(fire.at) && task.is_none_or(|task| task == fire.task);
-        assert_eq!(told, all.iter().filter(is_wanted).cloned().collect::<Vec<_>>(), "{query:?}");
+        let told = node.service.audit_fires(&ada, None, &query).await.expect("an account");
+        assert_eq!(told.fires, by_whole_log(records, &query, told.as_of), "{query:?}");
+        // The runs that `max_runs` leaves are counted from the beginning of each range.
+        let is_settled = |fire: &&Fire| fire.status != FireStatus::Pending;
+        let wanted =
+            all.iter().filter(|fire| range.holds(fire.at) && task.is_none_or(|task| task == fire.task));
+        assert!(told.fires.iter().filter(is_settled).eq(wanted.filter(is_settled)), "{query:?}");
     }
 }
 
