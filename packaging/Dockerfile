@@ -12,11 +12,11 @@ RUN apt-get update && apt-get install --yes --no-install-recommends ca-certifica
     # A volume that is mounted here for the first time takes over whose it is.
     && install --directory --owner escapement --mode 0700 /etc/escapement/keys
 COPY --from=build /source/target/dist/escapement /usr/bin/escapement
-USER escapement
+USER 7070
 WORKDIR /var/lib/escapement
 EXPOSE 7070 7170
 # SIGTERM lets what runs go on for some seconds and hands the leadership over.
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=3s CMD curl -fsS http://127.0.0.1:7070/healthz || exit 1
+HEALTHCHECK --interval=5s --timeout=3s CMD ["curl", "-fsS", "http://127.0.0.1:7070/healthz"]
 ENTRYPOINT ["escapement"]
 CMD ["dev", "--listen", "0.0.0.0:7070", "--insecure-listen"]

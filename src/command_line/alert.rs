@@ -15,7 +15,7 @@ use super::listing::ListOptions;
 use super::notification::parse_label;
 use super::parse_instant;
 use super::screen::{Screen, field, items, note, optional, when};
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::zone::Zone;
 use crate::alert::Figure;
 
@@ -192,7 +192,12 @@ fn table(alerts: &[Value], zone: Zone) -> String {
         return "no alert rules; be warned of slow runs with `escapement alert put slow --figure running_time`\n".into();
     }
     let since = format!("SINCE ({})", zone.name());
-    let mut table = Table::new(["NAME", "WARNS OF", &since, "TASK", "WHY"]);
+    let mut table = Table::new(["NAME", "WARNS OF", &since, "TASK", "WHY"]).narrowing(&[
+        Narrow::Below("WHY"),
+        Narrow::NoYear("SINCE"),
+        Narrow::Cut("WARNS"),
+        Narrow::Cut("TASK"),
+    ]);
     for alert in alerts {
         let [name, of] = [field(alert, "/name"), beyond(alert)];
         let raised = alert["raised"].as_array().map_or(&[][..], Vec::as_slice);
@@ -214,7 +219,7 @@ fn trial(trial: &Value, zone: Zone) -> String {
         return format!("it would have warned of nothing from {from} to {to} ({})\n", zone.name());
     }
     let [begins, ends] = ["FROM", "TO"].map(|title| format!("{title} ({})", zone.name()));
-    let mut table = Table::new([&*begins, &ends, "WHY"]);
+    let mut table = Table::new([&*begins, &ends, "WHY"]).narrowing(&[Narrow::Below("WHY")]);
     for item in found {
         table.row([when(item, "/from", zone), when(item, "/to", zone), field(item, "/reason")]);
     }

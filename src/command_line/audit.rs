@@ -19,7 +19,7 @@ use super::master_key::MasterKeyOptions;
 use super::progress::Progress;
 use super::proof::{check_proof, prove, read_checkpoint, read_document, sign};
 use super::screen::{Screen, note};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use super::{ask, parse_instant, parse_task};
 use crate::audit::fires::Range;
 use crate::audit::{self, Archive, AuditError, Checkpoint, ReplayUntil, Verified};
@@ -383,7 +383,8 @@ fn verified_json(verified: &Verified) -> Value {
 }
 
 fn verified_table(verified: &Verified) -> String {
-    let mut table = Table::new(["TENANT", ">EVENTS", ">LET GO", "HASH OF THE LAST"]);
+    let mut table =
+        Table::new(["TENANT", ">EVENTS", ">LET GO", "HASH OF THE LAST"]).narrowing(&[Narrow::Below("HASH")]);
     for audit::VerifiedTenant { name, begin, head, .. } in &verified.tenants {
         let (events, let_go) = (head.sequence - begin.sequence, begin.sequence);
         let let_go = if let_go == 0 { String::new() } else { let_go.to_string() };
@@ -428,7 +429,8 @@ fn state(told: &Value) -> String {
     ] {
         sheet.line(label, super::screen::field(told, &format!("/{name}")));
     }
-    let mut tenants = Table::new(["TENANT", ">EVENTS", "HASH OF THE LAST"]);
+    let mut tenants =
+        Table::new(["TENANT", ">EVENTS", "HASH OF THE LAST"]).narrowing(&[Narrow::Below("HASH")]);
     for tenant in told["tenants"].as_array().map_or(&[][..], Vec::as_slice) {
         tenants.row(["/tenant", "/events", "/hash"].map(|pointer| super::screen::field(tenant, pointer)));
     }

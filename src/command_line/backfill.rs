@@ -13,7 +13,7 @@ use super::failure::Failure;
 use super::parse_instant;
 use super::progress::Progress;
 use super::screen::{Screen, field, instant, items, note, when};
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::task::{Found, TaskName};
 use super::zone::Zone;
 
@@ -196,7 +196,8 @@ fn table(backfills: &[Value], zone: Zone) -> String {
         return "no backfill is running\n".into();
     }
     let (from, to) = (format!("FROM ({})", zone.name()), format!("TO ({})", zone.name()));
-    let mut table = Table::new(["ID", &from, &to, ">TOTAL", ">ENDED", ">OPEN", ">LEFT", ">AT ONCE"]);
+    let mut table = Table::new(["ID", &from, &to, ">TOTAL", ">ENDED", ">OPEN", ">LEFT", ">AT ONCE"])
+        .narrowing(&[Narrow::Below("ID"), Narrow::Hide("AT ONCE"), Narrow::Hide("ENDED")]);
     for backfill in backfills {
         table.row([
             field(backfill, "/id"),

@@ -18,7 +18,7 @@ use super::master_key::{ADVICE, MasterKeyOptions};
 use super::progress::Progress;
 use super::restore::{self, RestoreCommand};
 use super::screen::{Screen, field, note};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use crate::backup::{Backup, BackupError, Manifest, NewFile, Verified};
 use crate::security::Vault;
 
@@ -131,7 +131,7 @@ fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Re
 }
 
 fn chains_table(verified: &Verified) -> String {
-    let mut table = Table::new(["TENANT", ">EVENTS", "HASH OF THE LAST"]);
+    let mut table = Table::new(["TENANT", ">EVENTS", "HASH OF THE LAST"]).narrowing(&[Narrow::Below("HASH")]);
     for chain in &verified.chains {
         table.row([chain.tenant.clone(), chain.head.sequence.to_string(), chain.head.hash.to_string()]);
     }

@@ -7,7 +7,7 @@ use super::client::{Client, Request};
 use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, exactly_when, field, optional, when};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use super::zone::Zone;
 
 const BREAKER_EXAMPLES: &str = "\
@@ -125,7 +125,11 @@ fn breakers(breakers: &[Value], zone: Zone) -> String {
         return "no breakers: no target of a task with a circuit_breaker has failed yet\n".into();
     }
     let [until, changed] = ["OPEN UNTIL", "CHANGED"].map(|title| format!("{title} ({})", zone.name()));
-    let mut table = Table::new(["TARGET", "STATE", ">FAILURES", ">WAITING", &until, &changed]);
+    let mut table = Table::new(["TARGET", "STATE", ">FAILURES", ">WAITING", &until, &changed]).narrowing(&[
+        Narrow::Hide("CHANGED"),
+        Narrow::NoYear("OPEN UNTIL"),
+        Narrow::Cut("TARGET"),
+    ]);
     for breaker in breakers {
         let [target, state, failures, waiting] =
             ["/key", "/state", "/failures", "/waiting"].map(|pointer| field(breaker, pointer));

@@ -10,7 +10,7 @@ use super::document::read_json;
 use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, exactly_when, field, note, optional, when};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use super::zone::Zone;
 
 const PUT_EXAMPLES: &str = "\
@@ -120,7 +120,8 @@ fn table(calendars: &[Value], zone: Zone) -> String {
         return "no calendars; make one with `escapement calendar put NAME -f calendar.json`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
-    let mut table = Table::new(["NAME", "MODE", "TIMEZONE", ">DAYS", ">WINDOWS", ">TASKS", &changed]);
+    let mut table = Table::new(["NAME", "MODE", "TIMEZONE", ">DAYS", ">WINDOWS", ">TASKS", &changed])
+        .narrowing(&[Narrow::Hide("CHANGED")]);
     for calendar in calendars {
         table.row([
             field(calendar, "/name"),

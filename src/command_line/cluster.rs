@@ -14,7 +14,7 @@ use super::failure::Failure;
 use super::progress::Progress;
 use super::screen::{Screen, field, note};
 use super::system::Stopwatch;
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::zone::Zone;
 use crate::command_line::connection::Output;
 
@@ -371,6 +371,13 @@ fn status(status: &Value, _: Zone) -> String {
         ">CLOCK",
         ">DATA",
         ">DISK FREE",
+    ])
+    .narrowing(&[
+        Narrow::Hide("APPLIED"),
+        Narrow::Hide("ZONE DATA"),
+        Narrow::Hide("CLOCK"),
+        Narrow::Hide("DATA"),
+        Narrow::Below("API"),
     ]);
     for node in status["nodes"].as_array().map_or(&[][..], Vec::as_slice) {
         let [id, role, api, work, running, applied, lag, zone_data] =

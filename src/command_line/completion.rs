@@ -81,7 +81,7 @@ impl ManCommand {
 }
 
 fn write_pages(directory: &Path) -> io::Result<()> {
-    clap_mangen::generate_to(CommandLine::command(), directory)
+    clap_mangen::generate_to(super::help::command(), directory)
 }
 
 /// Completes the name of a task.

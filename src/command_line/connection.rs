@@ -28,9 +28,11 @@ pub(crate) enum Output {
 /// What answers are printed as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Aligned columns for people
+    /// Aligned columns for people, as many as the terminal has room for
     #[default]
     Table,
+    /// All columns, however narrow the terminal is
+    Wide,
     /// The API's answer as it is
     Json,
     /// The same as YAML

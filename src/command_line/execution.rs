@@ -10,7 +10,7 @@ use super::client::{Answer, Client, Request};
 use super::failure::Failure;
 use super::logs::LogsOptions;
 use super::screen::{Screen, exactly_when, field, optional, when};
-use super::table::{Sheet, Table, shortened};
+use super::table::{Narrow, Sheet, Table, shortened};
 use super::task_ref::{TaskRef, find_any};
 use super::zone::Zone;
 use super::{parse_execution, parse_instant, word};
@@ -295,7 +295,15 @@ fn table(executions: &[Value], zone: Zone) -> String {
     }
     let scheduled = format!("SCHEDULED ({})", zone.name());
     let mut table =
-        Table::new(["ID", "TASK", "TRIGGER", "STATUS", &scheduled, ">LATE MS", ">ATTEMPT", "REASON"]);
+        Table::new(["ID", "TASK", "TRIGGER", "STATUS", &scheduled, ">LATE MS", ">ATTEMPT", "REASON"])
+            .narrowing(&[
+                Narrow::Below("REASON"),
+                Narrow::Hide("LATE"),
+                Narrow::Hide("ATTEMPT"),
+                Narrow::Hide("TRIGGER"),
+                Narrow::NoYear("SCHEDULED"),
+                Narrow::Below("ID"),
+            ]);
     for execution in executions {
         table.row([
             field(execution, "/id"),
@@ -376,7 +384,14 @@ fn attempts(execution: &Value, zone: Zone) -> String {
     }
     let started = format!("STARTED ({})", zone.name());
     let mut table =
-        Table::new([">ATTEMPT", "WORKER", &started, "FINISHED", "OUTCOME", ">CPU S", ">PEAK MIB", "ERROR"]);
+        Table::new([">ATTEMPT", "WORKER", &started, "FINISHED", "OUTCOME", ">CPU S", ">PEAK MIB", "ERROR"])
+            .narrowing(&[
+                Narrow::Below("ERROR"),
+                Narrow::NoYear("STARTED"),
+                Narrow::Hide("PEAK"),
+                Narrow::Hide("CPU"),
+                Narrow::Cut("WORKER"),
+            ]);
     for attempt in attempts {
         table.row([
             field(attempt, "/number"),

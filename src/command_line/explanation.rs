@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::screen::{field, optional};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use super::zone::Zone;
 
 /// Shows when a task fires next.
@@ -12,7 +12,7 @@ pub(super) fn fires(next: &Value, _: Zone) -> String {
 }
 
 fn occurrences(occurrences: &Value, timezone: &str) -> String {
-    let mut table = Table::new(["UTC", &format!("LOCAL ({timezone})"), ""]);
+    let mut table = Table::new(["UTC", &format!("LOCAL ({timezone})"), ""]).narrowing(&[Narrow::Below("")]);
     for occurrence in occurrences.as_array().map_or(&[][..], Vec::as_slice) {
         table.row([field(occurrence, "/at"), field(occurrence, "/local"), optional(occurrence, "/note")]);
     }

@@ -10,7 +10,7 @@ use super::connection::Output;
 use super::failure::Failure;
 use super::progress::Progress;
 use super::screen::{Screen, field, items, note, optional};
-use super::table::Table;
+use super::table::{Narrow, Table};
 use crate::audit::Archive;
 use crate::audit::fires::{
     Fire, FireStatus, FiresOptions, Range, Totals, archived_fires, fire_json, totals_json,
@@ -94,7 +94,8 @@ impl Account {
 
     fn table(&self) -> String {
         let mut table =
-            Table::new(["INSTANT", "TASK", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"]);
+            Table::new(["INSTANT", "TASK", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"])
+                .narrowing(&[Narrow::IdEnd("TASK"), Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION")]);
         for fire in &self.items {
             table.row([
                 field(fire, "/at"),

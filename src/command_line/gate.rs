@@ -7,7 +7,7 @@ use super::client::{Client, Request};
 use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, exactly_when, field, note, optional, when};
-use super::table::{Sheet, Table};
+use super::table::{Narrow, Sheet, Table};
 use super::zone::Zone;
 
 const PUT_POOL_EXAMPLES: &str = "\
@@ -168,7 +168,8 @@ fn pools(pools: &[Value], zone: Zone) -> String {
         return "no pools; make one with `escapement pool put NAME --capacity N`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
-    let mut table = Table::new(["NAME", ">CAPACITY", ">HELD", ">WAITING", ">TASKS", &changed]);
+    let mut table = Table::new(["NAME", ">CAPACITY", ">HELD", ">WAITING", ">TASKS", &changed])
+        .narrowing(&[Narrow::Hide("CHANGED")]);
     for pool in pools {
         let [name, capacity, held, waiting, tasks] =
             ["/name", "/capacity", "/held", "/waiting", "/tasks"].map(|pointer| field(pool, pointer));
@@ -182,7 +183,8 @@ fn limits(limits: &[Value], zone: Zone) -> String {
         return "no limits; make one with `escapement limit put KIND NAME --max-concurrent N`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
-    let mut table = Table::new(["KIND", "NAME", ">AT ONCE", ">RUNNING", ">WAITING", &changed]);
+    let mut table = Table::new(["KIND", "NAME", ">AT ONCE", ">RUNNING", ">WAITING", &changed])
+        .narrowing(&[Narrow::Hide("CHANGED")]);
     for limit in limits {
         let [kind, name, most, running, waiting] =
             ["/kind", "/name", "/max_concurrent", "/running", "/waiting"]
@@ -205,7 +207,8 @@ fn sheet(value: &Value, lines: &[&str], claimants: [(&str, &str); 2], zone: Zone
         if listed.is_empty() {
             continue;
         }
-        let mut table = Table::new([&*title.to_uppercase(), "TASK", ">SHARE"]);
+        let mut table =
+            Table::new([&*title.to_uppercase(), "TASK", ">SHARE"]).narrowing(&[Narrow::IdEnd("TASK")]);
         for claimant in listed {
             table.row(["/execution_id", "/task_id", "/share"].map(|pointer| field(claimant, pointer)));
         }

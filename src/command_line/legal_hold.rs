@@ -8,7 +8,7 @@ use super::completion::task_names;
 use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, field, note, when};
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::task_ref::TaskRef;
 use super::zone::Zone;
 
@@ -83,7 +83,11 @@ fn table(holds: &[Value], zone: Zone) -> String {
         return "no legal holds; place one with `escapement legal-hold place NAME --reason TEXT`\n".into();
     }
     let placed = format!("SINCE ({})", zone.name());
-    let mut table = Table::new(["NAME", "KEEPS", "REASON", &placed, "BY"]);
+    let mut table = Table::new(["NAME", "KEEPS", "REASON", &placed, "BY"]).narrowing(&[
+        Narrow::Below("REASON"),
+        Narrow::Hide("BY"),
+        Narrow::Below("KEEPS"),
+    ]);
     for hold in holds {
         table.row([
             field(hold, "/name"),

@@ -32,6 +32,7 @@ mod fires;
 mod forecast;
 mod format;
 mod gate;
+mod help;
 mod import;
 mod legal_hold;
 mod listing;
@@ -100,13 +101,9 @@ Start a node, in one terminal:
   escapement dev
 
 Ask it things, in another, in the same directory:
-  escapement task create -f - <<'END'
-  { \"name\": \"hello\",
-    \"trigger\": {\"type\": \"cron\", \"expression\": \"* * * * *\"},
-    \"action\": {\"type\": \"builtin\", \"operation\": \"noop\"} }
-  END
-  escapement task list
-  escapement execution list
+  escapement task create hello --every 10s -- /bin/echo hello
+  escapement status
+  escapement logs hello
 
 Without a node:
   escapement schedule preview --cron '0 2 * * 1-5' --timezone Europe/Berlin
@@ -181,6 +178,7 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let parsed = match CommandLine::try_parse_from(&typed) {
         Ok(parsed) => parsed,
         Err(error) => {
+            let error = help::command().try_get_matches_from(&typed).err().unwrap_or(error);
             // Help that nobody reads to the end is no failure.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
@@ -225,8 +223,11 @@ impl CommandLine {
             _ if self.connection.quiet => Some(Form::Ids),
             Format::Name => Some(Form::Names),
             Format::Yaml if !writes_yaml => Some(Form::Yaml),
-            Format::Yaml | Format::Table | Format::Json => None,
+            Format::Yaml | Format::Table | Format::Wide | Format::Json => None,
         };
+        if self.connection.output == Format::Table {
+            table::fit_terminal();
+        }
         let is_json = form.is_some() || self.connection.output == Format::Json;
         let mut out: Box<dyn Write> = match form {
             Some(form) => Box::new(Converter::new(io::stdout(), form)),
@@ -303,5 +304,7 @@ fn parse_execution(text: &str) -> Result<ExecutionId, String> {
 
 #[cfg(test)]
 mod manual_tests;
+#[cfg(test)]
+mod reference_tests;
 #[cfg(test)]
 mod tests;

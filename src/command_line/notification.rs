@@ -12,7 +12,7 @@ use super::failure::Failure;
 use super::listing::ListOptions;
 use super::parse_instant;
 use super::screen::{Screen, field, note, optional, when};
-use super::table::{Sheet, Table, shortened};
+use super::table::{Narrow, Sheet, Table, shortened};
 use super::task_ref::TaskRef;
 use super::zone::Zone;
 
@@ -231,7 +231,11 @@ fn table(notifications: &[Value], zone: Zone) -> String {
             .into();
     }
     let told = format!("TOLD LAST ({})", zone.name());
-    let mut table = Table::new(["NAME", "BY", ">FAILING", &told, "NOT TAKEN"]);
+    let mut table = Table::new(["NAME", "BY", ">FAILING", &told, "NOT TAKEN"]).narrowing(&[
+        Narrow::Below("NOT TAKEN"),
+        Narrow::NoYear("TOLD"),
+        Narrow::Cut("BY"),
+    ]);
     for notification in notifications {
         table.row([
             field(notification, "/name"),
@@ -263,7 +267,8 @@ fn show(notification: &Value, zone: Zone) -> String {
         return format!("{sheet}no task fails\n");
     }
     let mut table =
-        Table::new(["FAILING TASK", ">TIMES", &format!("SINCE ({})", zone.name()), "LOOKED AFTER BY"]);
+        Table::new(["FAILING TASK", ">TIMES", &format!("SINCE ({})", zone.name()), "LOOKED AFTER BY"])
+            .narrowing(&[Narrow::NoYear("SINCE"), Narrow::Cut("FAILING")]);
     for problem in problems {
         let name = optional(problem, "/task_name");
         table.row([

@@ -8,7 +8,7 @@ use super::client::{Client, Request};
 use super::connection::Output;
 use super::failure::Failure;
 use super::screen::{Screen, field, items, note, optional, when};
-use super::table::{Table, shortened};
+use super::table::{Narrow, Table, shortened};
 use super::zone::Zone;
 
 /// Rows of each part.
@@ -67,7 +67,8 @@ fn table(title: &str, executions: &[Value], zone: Zone, [(header, at)]: [(&str, 
     if executions.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(["TASK", header, "EXECUTION", "WHY"]);
+    let mut table = Table::new(["TASK", header, "EXECUTION", "WHY"])
+        .narrowing(&[Narrow::Below("WHY"), Narrow::Hide("EXECUTION")]);
     for execution in executions {
         let name = optional(execution, "/task_name");
         let error = optional(execution, "/error");

@@ -10,7 +10,7 @@ use super::client::{Client, Request};
 use super::failure::Failure;
 use super::parse_execution;
 use super::screen::{Screen, exactly_when, field, optional, when};
-use super::table::{Sheet, Table, shortened};
+use super::table::{Narrow, Sheet, Table, shortened};
 use super::zone::Zone;
 
 const EXAMPLES: &str = "\
@@ -92,7 +92,14 @@ fn steps(run: &Value, zone: Zone) -> String {
     let names: BTreeMap<String, String> =
         steps.iter().map(|step| (field(step, "/task_id"), named(step))).collect();
     let finished = format!("FINISHED ({})", zone.name());
-    let mut table = Table::new([">STEP", "TASK", "AFTER", "STATUS", &finished, "EXECUTION", "REASON"]);
+    let mut table = Table::new([">STEP", "TASK", "AFTER", "STATUS", &finished, "EXECUTION", "REASON"])
+        .narrowing(&[
+            Narrow::Below("REASON"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+            Narrow::Cut("AFTER"),
+            Narrow::Cut("TASK"),
+        ]);
     for (number, step) in (1..).zip(steps) {
         let after = step["after"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let after: Vec<&str> = after.map(|task| names.get(task).map_or(task, String::as_str)).collect();

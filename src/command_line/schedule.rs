@@ -16,7 +16,7 @@ use serde_json::json;
 use super::connection::{ConnectionOptions, Output};
 use super::failure::Failure;
 use super::screen::{Screen, note};
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::{ask, forecast, parse_instant, system, vectors};
 
 /// Instants that one preview shows at most.
@@ -187,7 +187,8 @@ impl PreviewOptions {
 }
 
 fn table(fires: &[Occasion], clock: LocalClock) -> String {
-    let mut table = Table::new(["UTC", &format!("LOCAL ({})", clock.name()), "DAY", ""]);
+    let mut table =
+        Table::new(["UTC", &format!("LOCAL ({})", clock.name()), "DAY", ""]).narrowing(&[Narrow::Below("")]);
     for fire in fires {
         table.row([
             fire.at.to_string(),

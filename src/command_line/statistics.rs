@@ -12,7 +12,7 @@ use super::client::{Client, Request};
 use super::failure::Failure;
 use super::parse_instant;
 use super::screen::{Screen, field, optional};
-use super::table::{Table, shortened};
+use super::table::{Narrow, Table, shortened};
 
 /// A quarter of a million executions take a while.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -73,7 +73,13 @@ fn show(told: &Value) -> Table {
         ">CPU",
         ">MEMORY",
     ];
-    let mut table = Table::new(headers);
+    let mut table = Table::new(headers).narrowing(&[
+        Narrow::Hide("MEMORY"),
+        Narrow::Hide("CPU"),
+        Narrow::Hide("90"),
+        Narrow::Hide("RETRIES"),
+        Narrow::Cut("TASK"),
+    ]);
     for task in told["tasks"].as_array().into_iter().flatten() {
         let name = optional(task, "/task_name");
         let name = if name.is_empty() { field(task, "/task_id") } else { name };

@@ -1,14 +1,45 @@
 //! Aligned columns and labelled lines for people.
 //!
 //! Invariant: whatever a task is called, printing it moves no cursor and changes no colour: control characters are
-//! shown, not sent. Absent on purpose: borders, colours and wrapping, which get in the way of `grep` and `awk`.
+//! shown, not sent. Only for a terminal is a table made narrower. Absent on purpose: borders, which get in the way of `grep` and `awk`.
 
 use std::fmt::{self, Write as _};
+use std::sync::OnceLock;
 
 /// Characters of a free text that a column shows; the rest is in `show` and in the JSON.
 const TEXT_CHARS_MAX: usize = 48;
 /// Columns are this far apart.
 const GAP: &str = "  ";
+
+/// Characters of a text that are left however narrow the terminal is.
+const CUT_CHARS_MIN: usize = 12;
+/// Characters at the end of a task's id that are enough to name it.
+const ID_END_CHARS: usize = 8;
+
+/// The columns of the terminal, if tables are to fit into it.
+static WIDTH: OnceLock<usize> = OnceLock::new();
+
+/// Has all tables from now on fit the terminal, if standard output is one.
+pub(super) fn fit_terminal() {
+    if let Some(size) = rustix::termios::tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_col > 0) {
+        WIDTH.get_or_init(|| usize::from(size.ws_col));
+    }
+}
+
+/// How the column whose header begins with the text makes room.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Narrow {
+    /// It is left out.
+    Hide(&'static str),
+    /// Its cells go to a line under their row.
+    Below(&'static str),
+    /// Its texts lose as much of their ends as is needed.
+    Cut(&'static str),
+    /// Of its ids of tasks the ends are left.
+    IdEnd(&'static str),
+    /// Its times lose their year, and its header the zone.
+    NoYear(&'static str),
+}
 
 /// On which side of its column a cell stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,10 +49,12 @@ pub(crate) enum Side {
 }
 
 /// Rows under a header.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Table {
     columns: Vec<(String, Side)>,
+    /// Cells beyond the columns stand under their row.
     rows: Vec<Vec<String>>,
+    narrowing: &'static [Narrow],
 }
 
 impl Table {
@@ -31,7 +64,13 @@ impl Table {
             Some(header) => (header.to_owned(), Side::Right),
             None => (header.to_owned(), Side::Left),
         });
-        Self { columns: columns.collect(), rows: Vec::new() }
+        Self { columns: columns.collect(), rows: Vec::new(), narrowing: &[] }
+    }
+
+    /// Says what is given up, in this order, until the table fits a terminal.
+    pub(crate) fn narrowing(self, narrowing: &'static [Narrow]) -> Self {
+        debug_assert!(narrowing.iter().all(|step| self.column_of(*step).is_some()), "{narrowing:?}");
+        Self { narrowing, ..self }
     }
 
     /// Adds a row; what is missing stays empty, what is too much is dropped.
@@ -45,16 +84,68 @@ impl Table {
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
-}
 
-impl fmt::Display for Table {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn column_of(&self, step: Narrow) -> Option<usize> {
+        let (Narrow::Hide(name)
+        | Narrow::Below(name)
+        | Narrow::Cut(name)
+        | Narrow::IdEnd(name)
+        | Narrow::NoYear(name)) = step;
+        // Only a column without a header has the empty name.
+        self.columns
+            .iter()
+            .position(|(header, _)| header.starts_with(name) && header.is_empty() == name.is_empty())
+    }
+
+    fn widths(&self) -> Vec<usize> {
+        let widths = self.columns.iter().enumerate().map(|(column, (header, _))| {
+            let cells = self.rows.iter().map(|row| &row[column]).chain([header]);
+            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        });
+        widths.collect()
+    }
+
+    fn fitted(mut self, width: usize) -> Self {
+        for step in self.narrowing {
+            let widths = self.widths();
+            let taken: usize = widths.iter().map(|width| width + GAP.len()).sum();
+            let excess = taken.saturating_sub(width + GAP.len());
+            if let Some(column) = self.column_of(*step).filter(|_| excess > 0) {
+                self.narrow(*step, column, widths[column].saturating_sub(excess));
+            }
+        }
+        self
+    }
+
+    fn narrow(&mut self, step: Narrow, column: usize, room: usize) {
+        for row in &mut self.rows {
+            let cell = &mut row[column];
+            match step {
+                Narrow::Hide(_) => drop(row.remove(column)),
+                Narrow::Below(_) => row[column..].rotate_left(1),
+                Narrow::Cut(_) => *cell = cut(cell, room.max(CUT_CHARS_MIN)),
+                Narrow::IdEnd(_) => {
+                    *cell = cell.chars().skip(cell.len().saturating_sub(ID_END_CHARS)).collect()
+                }
+                Narrow::NoYear(_) => {
+                    if let Some((_, rest)) = cell.split_once('-').filter(|(year, _)| year.len() == 4) {
+                        *cell = rest.to_owned();
+                    }
+                }
+            }
+        }
+        let header = &mut self.columns[column].0;
+        match step {
+            Narrow::Hide(_) | Narrow::Below(_) => drop(self.columns.remove(column)),
+            Narrow::NoYear(_) => header.truncate(header.find(" (").unwrap_or(header.len())),
+            Narrow::Cut(_) | Narrow::IdEnd(_) => {}
+        }
+    }
+
+    fn write(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let headers: Vec<String> = self.columns.iter().map(|(header, _)| header.clone()).collect();
-        let lines = || std::iter::once(&headers).chain(&self.rows);
-        let widths: Vec<usize> = (0..self.columns.len())
-            .map(|column| lines().map(|line| line[column].chars().count()).max().unwrap_or(0))
-            .collect();
-        for line in lines() {
+        let widths = self.widths();
+        for line in std::iter::once(&headers).chain(&self.rows) {
             let mut text = String::new();
             for ((cell, (_, side)), width) in line.iter().zip(&self.columns).zip(&widths) {
                 match side {
@@ -63,8 +154,20 @@ impl fmt::Display for Table {
                 }
             }
             writeln!(formatter, "{}", text.trim_end())?;
+            for below in line[widths.len()..].iter().filter(|cell| !matches!(cell.as_str(), "" | "-")) {
+                writeln!(formatter, "{GAP}{below}")?;
+            }
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match WIDTH.get() {
+            Some(width) => self.clone().fitted(*width).write(formatter),
+            None => self.write(formatter),
+        }
     }
 }
 
@@ -91,8 +194,12 @@ impl fmt::Display for Sheet {
 
 /// Returns a free text short enough for a column.
 pub(crate) fn shortened(text: &str) -> String {
-    match text.char_indices().nth(TEXT_CHARS_MAX) {
-        Some(_) => text.chars().take(TEXT_CHARS_MAX - 1).chain(['…']).collect(),
+    cut(text, TEXT_CHARS_MAX)
+}
+
+fn cut(text: &str, chars: usize) -> String {
+    match text.char_indices().nth(chars) {
+        Some(_) => text.chars().take(chars - 1).chain(['…']).collect(),
         None => text.to_owned(),
     }
 }
@@ -118,6 +225,32 @@ mod tests {
         table.row(["a", "1", "active"]);
         table.row(["größer", "1000000", ""]);
         assert_eq!(table.to_string(), "NAME      FIRES  STATE\na             1  active\ngrößer  1000000\n");
+    }
+
+    #[test]
+    fn a_table_gives_up_no_more_than_it_must_to_fit() {
+        use Narrow::{Below, Cut, Hide, IdEnd, NoYear};
+        let mut table = Table::new(["ID", "WHY", "NAME", ">RUNS", "AT (UTC)"]).narrowing(&[
+            IdEnd("ID"),
+            Hide("RUNS"),
+            Below("WHY"),
+            NoYear("AT"),
+            Cut("NAME"),
+        ]);
+        let id = "01900000-0000-7000-8000-0000000000ab";
+        table.row([id, "exit code 3", "sicherung-größerer-daten", "7", "2026-03-01 02:00:00"]);
+        table.row([id, "", "b", "8", "-"]);
+        let fitted = |width| table.clone().fitted(width).to_string();
+        assert_eq!(fitted(102), table.to_string());
+        assert!(fitted(101).contains("\n000000ab  exit code 3  sicherung-größerer-daten     7  2026-03-01"));
+        let narrow = [
+            "ID        NAME            AT",
+            "000000ab  sicherung-grö…  03-01 02:00:00",
+            "  exit code 3",
+            "000000ab  b               -",
+        ];
+        assert_eq!(fitted(40).lines().collect::<Vec<_>>(), narrow);
+        assert!(fitted(1).contains("sicherung-g…"));
     }
 
     #[test]

@@ -22,7 +22,7 @@ use super::failure::Failure;
 use super::occurrence::OccurrenceCommand;
 use super::pause::PauseOptions;
 use super::screen::{Screen, exactly_when, field, note, optional, pairs, when};
-use super::table::{Sheet, Table, shortened, visible};
+use super::table::{Narrow, Sheet, Table, shortened, visible};
 use super::task_ref::TaskRef;
 use super::zone::Zone;
 use super::{explanation, parse_instant, ping, system, word};
@@ -419,7 +419,13 @@ fn table(tasks: &[Value], zone: Zone) -> String {
         return "no tasks; create one with `escapement task create -f task.json`\n".into();
     }
     let next = format!("NEXT FIRE ({})", zone.name());
-    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, "LAST"]);
+    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, "LAST"]).narrowing(&[
+        Narrow::IdEnd("ID"),
+        Narrow::NoYear("NEXT"),
+        Narrow::Cut("TRIGGER"),
+        Narrow::Hide("TRIGGER"),
+        Narrow::Cut("NAME"),
+    ]);
     for task in tasks {
         table.row([
             field(task, "/id"),

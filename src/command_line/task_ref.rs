@@ -57,7 +57,13 @@ impl TaskRef {
             }
         }
         let none = Failure::stopped(format!("there is no task `{}`", visible(&self.0)));
-        Err(none.advise("`escapement task list --search TEXT` finds tasks by a part of their names"))
+        // As in `get tasks`, which lists them in other tools.
+        Err(none.advise(match self.0.as_str() {
+            "tasks" | "jobs" | "cronjobs" => "`escapement task list` lists the tasks",
+            "executions" | "runs" => "`escapement execution list` lists the executions",
+            "nodes" => "`escapement cluster status` lists the nodes",
+            _ => "`escapement task list --search TEXT` finds tasks by a part of their names",
+        }))
     }
 
     fn ambiguous(&self, tasks: &[Value]) -> Failure {

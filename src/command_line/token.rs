@@ -18,7 +18,7 @@ use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, field, note, when};
 use super::system;
-use super::table::Table;
+use super::table::{Narrow, Table};
 use super::zone::Zone;
 use crate::duration::{Length, parse_with_months};
 use crate::json::guess;
@@ -232,7 +232,12 @@ fn table(keys: &[Value], zone: Zone) -> String {
     }
     let at = |what: &str| format!("{what} ({})", zone.name());
     let (expires, used) = (at("EXPIRES"), at("LAST USED"));
-    let mut table = Table::new(["NAME", "ROLES", "LIMITED TO", "BY", &expires, &used]);
+    let mut table = Table::new(["NAME", "ROLES", "LIMITED TO", "BY", &expires, &used]).narrowing(&[
+        Narrow::Hide("BY"),
+        Narrow::Below("LIMITED"),
+        Narrow::NoYear("LAST USED"),
+        Narrow::Cut("ROLES"),
+    ]);
     for key in keys {
         let roles: Vec<&str> =
             key["roles"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();

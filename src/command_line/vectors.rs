@@ -75,7 +75,8 @@ fn check_lines(lines: impl BufRead, file: &Path, screen: &mut Screen<'_>) -> Res
 fn hint(line: &str) -> &'static str {
     let fields = line.split_whitespace().take(5).filter(|field| !field.contains(['{', '"', '=']));
     if fields.count() == 5 {
-        "; to see when a line of a crontab runs: escapement schedule preview --cron '0 2 * * *'"
+        "; to see when a line of a crontab runs: escapement schedule preview --cron '0 2 * * *'; \
+         to take a crontab over: escapement import crontab FILE"
     } else {
         ""
     }

@@ -72,7 +72,8 @@ impl Surroundings {
             "MAILTO" | "MAILFROM" => {
                 if !value.is_empty() {
                     let told = format!(
-                        "nothing is mailed to {value}: `escapement logs TASK` shows what a job wrote"
+                        "nothing is mailed to {value}: `escapement logs TASK` shows what a job wrote, and \
+                         `escapement notification put NAME --email ADDRESS` has failures mailed"
                     );
                     imported.note(place, told);
                 }

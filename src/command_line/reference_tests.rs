@@ -1,0 +1,87 @@
+//! The reference pages of the manual say what the code says. `UPDATE_EXPECT=1` writes their generated parts.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Command;
+use escapement_actors::ports::DiskUse;
+
+use crate::telemetry::{HttpLabels, Metrics, Outcome, SpanFate, StatusClass};
+
+/// What follows this line in a page is generated.
+const MARK: &str = "<!-- Generated from here on: UPDATE_EXPECT=1 cargo test --lib reference_tests -->\n";
+
+fn page(name: &str) -> (PathBuf, String) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(name);
+    let text = fs::read_to_string(&path).expect("a page");
+    (path, text)
+}
+
+#[track_caller]
+fn check(name: &str, generated: &str) {
+    let (path, text) = page(name);
+    let (head, found) = text.split_once(MARK).expect("the mark");
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        fs::write(path, [head, MARK, generated].concat()).expect("written");
+    } else {
+        assert_eq!(found, generated, "{name} is out of date");
+    }
+}
+
+fn shown(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|below| !below.is_hide_set())
+}
+
+fn examples(command: &Command) -> String {
+    if command.has_subcommands() {
+        return shown(command).map(examples).collect();
+    }
+    let about = command.get_about().expect("a help");
+    let help = command.get_after_help().unwrap_or_else(|| panic!("no example: {about}")).to_string();
+    format!("# {about}\n{}\n", help.lines().nth(1).expect("an example").trim())
+}
+
+#[test]
+fn every_command_is_listed_with_the_example_of_its_help() {
+    let section = |group: &Command| format!("\n### {}\n\n```sh\n{}```\n", group.get_name(), examples(group));
+    check("command-line.md", &shown(&super::help::command()).map(section).collect::<String>());
+}
+
+#[test]
+fn every_metric_is_listed() {
+    // A family is encoded only when it has a member.
+    let metrics = Metrics::new(1);
+    metrics.breakers_are(std::iter::empty());
+    metrics.disk_used_is(DiskUse::default());
+    metrics.execution_ended(Outcome::Succeeded);
+    metrics.spans(SpanFate::Exported, 1);
+    metrics.http_answered(
+        HttpLabels { method: "GET", route: "/", status: StatusClass::of(200) },
+        Duration::ZERO,
+    );
+    let mut table = "\n| name | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
+    for family in metrics.encode().split("# HELP ").skip(1) {
+        let lines: Vec<&str> = family.lines().collect();
+        let meaning = lines[0].split_once(' ').expect("a help").1;
+        let kind = lines[1].rsplit(' ').next().expect("a type");
+        let mut sample = lines[2].split(['{', ',', ' ']);
+        let name = sample.next().expect("a name").trim_end_matches("_sum");
+        let labels: Vec<_> =
+            sample.filter_map(|label| Some(format!("`{}`", label.split_once('=')?.0))).collect();
+        table += &format!("| `{name}` | {kind} | {} | {meaning} |\n", labels.join(", "));
+    }
+    check("metrics.md", &table);
+}
+
+#[test]
+fn every_code_of_a_problem_is_listed_and_no_other() {
+    let is_code =
+        |text: &&str| text.len() > 3 && text.chars().all(|char| char == '_' || char.is_ascii_lowercase());
+    let source = include_str!("../http/problem.rs").split('"');
+    let answered: BTreeSet<&str> = source.filter(is_code).filter(|word| *word != "type").collect();
+    let (_, text) = page("errors.md");
+    let cells = text.lines().filter_map(|row| row.split('|').nth(2));
+    assert_eq!(cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect::<BTreeSet<_>>(), answered);
+}
