@@ -387,6 +387,7 @@ fn attempts(execution: &Value, zone: Zone) -> String {
         Table::new([">ATTEMPT", "WORKER", &started, "FINISHED", "OUTCOME", ">CPU S", ">PEAK MIB", "ERROR"])
             .narrowing(&[
                 Narrow::Below("ERROR"),
+                Narrow::NoYear("FINISHED"),
                 Narrow::NoYear("STARTED"),
                 Narrow::Hide("PEAK"),
                 Narrow::Hide("CPU"),

@@ -4,7 +4,9 @@
 //! metrics must be known beforehand; a test holds the routes, the patterns and the OpenAPI document together.
 
 use actix_web::http::Method;
-use actix_web::web::{FormConfig, PayloadConfig, ServiceConfig, delete, get, patch, post, put, resource};
+use actix_web::web::{
+    FormConfig, PayloadConfig, ServiceConfig, delete, get, patch, post, put, resource, scope,
+};
 
 use super::{
     alerts, api_keys, audit, backup, breakers, bulk, calendars, cluster, dashboard, dead_letters, event_feed,
@@ -147,14 +149,17 @@ fn tasks(config: &mut ServiceConfig) {
         )
         .service(resource("/api/scheduled-tasks/bulk").app_data(bulk_config).route(post().to(bulk::create)))
         .service(resource("/api/scheduled-tasks/upcoming").route(get().to(tasks::upcoming)))
-        // Ahead of those of ids: a task may be called `run`.
+        // Ahead of those of ids: a task may be called `run`. The fixed prefix spares other requests two regular expressions.
         .service(
-            resource("/api/scheduled-tasks/by-name/{name}")
-                .route(get().to(named_tasks::get))
-                .route(put().to(named_tasks::put))
-                .route(delete().to(named_tasks::delete)),
+            scope("/api/scheduled-tasks/by-name")
+                .service(
+                    resource("/{name}")
+                        .route(get().to(named_tasks::get))
+                        .route(put().to(named_tasks::put))
+                        .route(delete().to(named_tasks::delete)),
+                )
+                .service(resource("/{name}/plan").route(post().to(named_tasks::plan))),
         )
-        .service(resource("/api/scheduled-tasks/by-name/{name}/plan").route(post().to(named_tasks::plan)))
         .service(
             resource("/api/scheduled-tasks/{id}")
                 .route(get().to(tasks::get))

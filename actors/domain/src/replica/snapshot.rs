@@ -163,14 +163,7 @@ impl Replica {
     pub fn restore(reader: &mut dyn Read) -> Result<Self, SnapshotError> {
         let header: Header = read_part("snapshot header", reader)?;
         let tenants: Vec<Tenant> = read_part("snapshot tenants", reader)?;
-        let (mut chunks, mut interned) = (Vec::new(), Interned::default());
-        for _ in 0..header.chunks {
-            let mut chunk: Chunk = read_part("snapshot tasks", reader)?;
-            chunk.0.iter_mut().flatten().for_each(|task| interned.share(task));
-            chunk.pack();
-            chunks.push(chunk);
-        }
-        let tasks = Slots::from_chunks(chunks);
+        let (tasks, interned) = read_tasks(&header, reader)?;
         let executions = read_executions(header.executions, &tasks, reader)?;
         let publications = read_publications(header.publications, reader)?;
         let reopened = read_part("snapshot retries", reader)?;
@@ -343,6 +336,17 @@ fn read_publications(count: u64, reader: &mut dyn Read) -> Result<Publications, 
         publications.keep(id, publication);
     }
     Ok(publications)
+}
+
+fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned), SnapshotError> {
+    let (mut chunks, mut interned) = (Vec::new(), Interned::default());
+    for _ in 0..header.chunks {
+        let mut chunk: Chunk = read_part("snapshot tasks", reader)?;
+        chunk.0.iter_mut().flatten().for_each(|task| interned.share(task));
+        chunk.pack();
+        chunks.push(chunk);
+    }
+    Ok((Slots::from_chunks(chunks), interned))
 }
 
 fn read_executions(
