@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Offers, Request};
 use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::task::definition::Definition;
@@ -61,16 +62,21 @@ pub enum Intent {
     OfTask(TaskId, Request),
     /// What is not about one task and goes into the log as it is.
     Shared(Request),
+    /// Changes of tasks of which all are made or none, as many as [one command holds](crate::task::parts::fit_into_one).
+    ChangeTasks(Wishes),
 }
 
 impl Intent {
     /// Whether it may be many tasks, of which only so many are on their way at a time.
     #[must_use]
     pub fn is_bulk(&self) -> bool {
-        matches!(
-            self,
-            Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(Request::CommitStaged { .. })
-        )
+        match self {
+            Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(Request::CommitStaged { .. }) => {
+                true
+            }
+            Self::ChangeTasks(wishes) => wishes.items.len() > 1,
+            _ => false,
+        }
     }
 
     /// The task whose actor carries this, if it is about one task.
@@ -81,7 +87,7 @@ impl Intent {
             Self::UpdateTask { task, .. } | Self::Backfill { task, .. } | Self::OfTask(task, _) => {
                 Some(*task)
             }
-            Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(_) => None,
+            Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(_) | Self::ChangeTasks(_) => None,
         }
     }
 }
@@ -95,6 +101,63 @@ pub struct Draft {
     pub definition: Definition,
     /// Whether it starts out paused.
     pub paused: bool,
+}
+
+/// Changes of tasks in their order, before their first instants are known.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wishes {
+    /// Each with the JSON Pointer by which a refusal names it.
+    pub items: Vec<(Arc<str>, Wish)>,
+    /// How many definitions had come when the names of the new tasks were found to be free.
+    pub seen: u64,
+    /// When the variant came.
+    pub since: Since<14>,
+}
+
+/// What is to become of one task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Wish {
+    /// It is created.
+    Create(Box<Draft>),
+    /// It has another definition.
+    Update {
+        /// Which.
+        task: TaskId,
+        /// The version that was seen.
+        version: u32,
+        /// The new definition.
+        definition: Box<Definition>,
+        /// Whether it is paused from now on, if that was said.
+        paused: Option<bool>,
+    },
+    /// It is deleted.
+    Delete {
+        /// Which.
+        task: TaskId,
+        /// The version that was seen.
+        version: u32,
+    },
+}
+
+impl Wish {
+    /// The task that it is about.
+    #[must_use]
+    pub fn task(&self) -> TaskId {
+        match self {
+            Self::Create(draft) => draft.task,
+            Self::Update { task, .. } | Self::Delete { task, .. } => *task,
+        }
+    }
+
+    /// The definition that the task will have; none if it is deleted.
+    #[must_use]
+    pub fn definition(&self) -> Option<&Definition> {
+        match self {
+            Self::Create(draft) => Some(&draft.definition),
+            Self::Update { definition, .. } => Some(definition),
+            Self::Delete { .. } => None,
+        }
+    }
 }
 
 /// Why there is no answer. A request that was refused has an answer: see [`Answer::outcome`](escapement_domain::answer::Answer::outcome).

@@ -366,6 +366,9 @@ fn answer_data(answer: &Answer) -> Value {
             "complete": complete,
         }),
         Ok(Accepted::TenantEmptied { left, .. }) => json!({ "tasks_left": left }),
+        Ok(Accepted::Changed(tasks)) => {
+            json!({ "created": tasks.created.len(), "changed": tasks.updated.len(), "deleted": tasks.deleted.len() })
+        }
         Ok(Accepted::Chosen(choice)) => {
             json!({ "chosen": choice.executions.iter().map(ToString::to_string).collect::<Vec<String>>() })
         }

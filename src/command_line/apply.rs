@@ -1,10 +1,12 @@
 //! `apply`: makes tasks be as files say, by their names.
 //!
-//! Everything is checked by the node before anything is changed. Then each task is created or replaced for itself, those first that
-//! others run after: what a failure leaves undone, the same command does. What is already so is left alone.
+//! The node checks each task and says what would become of it; then it makes all changes in one step, or none. Where it cannot, each
+//! task is created or replaced for itself, those first that others run after: what a failure leaves undone, the same command does.
+//! What is already so is left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use escapement_domain::identifier::TaskId;
@@ -14,8 +16,16 @@ use super::client::{Client, Request};
 use super::connection::Output;
 use super::failure::Failure;
 use super::manifest::{Manifest, read_all};
+use super::problem::Problem;
 use super::screen::{Screen, field, items, note};
 use super::table::visible;
+
+/// Bytes of the largest request that a node reads.
+const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// How long all changes together may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Why there is no one step for so much.
+const TOO_MUCH: &str = "the changes are too many or too large for one";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -30,7 +40,8 @@ A file holds tasks as the API has them, several in YAML documents, in a list, or
   action: {type: http, method: POST, url: https://runner.example/suites/7}
 A task that runs after others names them: trigger: {type: after, tasks: [nightly]}.
 
-With --prune, tasks that have the label and are in none of the files are deleted.";
+With --prune, tasks that have the label and are in none of the files are deleted.
+All changes are made in one step, or none is; where that cannot be, as with more than 512, it is said.";
 
 /// Create, change and delete tasks until they are as files say
 #[derive(Debug, Args)]
@@ -87,12 +98,17 @@ pub(super) async fn apply(
         Some(label) => superfluous(label, &names, client).await?,
         None => Vec::new(),
     };
+    let changes = steps.iter().filter(|step| !matches!(step.change, Change::None));
+    let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
+    let obstacle = at_once(&changes, &superfluous, options.dry_run, client).await?;
     tell(&steps, &superfluous, options.dry_run, screen)?;
+    let Some(obstacle) = obstacle else { return Ok(()) };
+    let verb = if options.dry_run { "would be" } else { "are" };
+    note(&format!("the changes {verb} made in several steps: {obstacle}"));
     if options.dry_run {
         return Ok(());
     }
-    let changes = steps.iter().filter(|step| !matches!(step.change, Change::None));
-    for (done, Step { manifest, .. }) in changes.enumerate() {
+    for (done, manifest) in changes.into_iter().enumerate() {
         let task = known
             .with_ids(&manifest.task)
             .await?
@@ -108,6 +124,67 @@ pub(super) async fn apply(
         known.ids.remove(&manifest.name);
     }
     delete(superfluous, client).await
+}
+
+/// Has the node make all changes in one step, or try them. Says why, if it has no such step for them.
+async fn at_once(
+    changes: &[&Manifest],
+    superfluous: &[(String, String)],
+    is_dry: bool,
+    client: &Client,
+) -> Result<Option<&'static str>, Failure> {
+    if changes.is_empty() && superfluous.is_empty() {
+        return Ok(None);
+    }
+    let tasks: Vec<&Value> = changes.iter().map(|manifest| &manifest.task).collect();
+    let ids: Vec<&String> = superfluous.iter().map(|(id, _)| id).collect();
+    let body = json!({ "tasks": tasks, "delete": ids }).to_string();
+    if body.len() > BODY_BYTES_MAX {
+        return Ok(Some(TOO_MUCH));
+    }
+    let request = Request::post(["api", "scheduled-tasks", "apply"]).query("dry_run", is_dry.then_some(true));
+    let problem = match client.ask(&request.keyed()?.timeout(PATIENCE).body(body)).await {
+        Ok(_) => return Ok(None),
+        Err(Failure::Refused(problem)) if problem.answered < 500 => problem,
+        Err(failure) => return Err(failure),
+    };
+    if let Some(obstacle) = obstacle(&problem) {
+        return Ok(Some(obstacle));
+    }
+    let faults = problem.errors.iter().map(|fault| {
+        let place = place(&fault.pointer, changes, superfluous).unwrap_or_default();
+        visible(&format!("{place}{}", fault.detail))
+    });
+    let told =
+        if problem.errors.is_empty() { problem.reason() } else { faults.collect::<Vec<_>>().join("\n") };
+    let advice =
+        problem.advice().filter(|_| problem.answered != 422).unwrap_or("correct what is named above");
+    Err(Failure::stopped(format!("nothing was changed:\n{told}")).advise(advice))
+}
+
+/// Why the changes cannot be made in one step, if a refusal is of that step and not of the changes.
+fn obstacle(problem: &Problem) -> Option<&'static str> {
+    match (problem.answered, problem.code.as_str()) {
+        _ if !problem.errors.is_empty() => None,
+        (404 | 405, _) => Some("the node is of an older release"),
+        (409, "unprepared") => Some("the cluster still writes an older format"),
+        (413, _) | (422, "limit_reached") => Some(TOO_MUCH),
+        // What is forbidden of one task names that task.
+        (403, _) => Some("this token may not call apply_tasks"),
+        _ => None,
+    }
+}
+
+/// The file, the task and the field that a pointer into the request means.
+fn place(pointer: &str, changes: &[&Manifest], superfluous: &[(String, String)]) -> Option<String> {
+    let mut steps = pointer.splitn(4, '/').skip(1);
+    let (list, number) = (steps.next()?, steps.next()?.parse::<usize>().ok()?);
+    if list == "delete" {
+        return Some(format!("`{}` cannot be deleted: ", superfluous.get(number)?.1));
+    }
+    let Manifest { source, name, .. } = changes.get(number)?;
+    let field = steps.next().map_or_else(String::new, |field| format!("/{field}: "));
+    Some(format!("{source}: `{name}`: {field}"))
 }
 
 /// Puts those first that others run after.
@@ -186,7 +263,9 @@ async fn plan(manifests: Vec<Manifest>, known: &mut Known<'_>) -> Result<Vec<Ste
     let (mut steps, mut faults) = (Vec::with_capacity(manifests.len()), Vec::new());
     for manifest in manifests {
         let Manifest { source, name, task } = &manifest;
-        let checked = match known.with_ids(task).await? {
+        let with_ids = known.with_ids(task).await?;
+        let follows_new = with_ids.is_none();
+        let checked = match with_ids {
             Some(task) => task,
             None => {
                 for other in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
@@ -211,7 +290,14 @@ async fn plan(manifests: Vec<Manifest>, known: &mut Known<'_>) -> Result<Vec<Ste
                 warnings.for_each(|warning| note(&format!("warning: {source}: {}", visible(warning))));
                 let change = match planned["change"].as_str() {
                     Some("create") => Change::Create,
-                    Some("none") => Change::None,
+                    Some("none") if !follows_new => Change::None,
+                    _ if follows_new => {
+                        // What was checked in its place may be just what there is.
+                        let mut planned = planned["task"].clone();
+                        planned["trigger"] = task["trigger"].clone();
+                        planned["inputs"] = task.get("inputs").cloned().unwrap_or_else(|| json!({}));
+                        Change::Replace(differences(known.client, name, &planned).await?)
+                    }
                     _ => Change::Replace(differences(known.client, name, &planned["task"]).await?),
                 };
                 steps.push(Step { manifest, change });
@@ -330,6 +416,16 @@ mod tests {
     fn manifest(name: &str, after: &[&str]) -> Manifest {
         let task = json!({ "name": name, "trigger": { "type": "after", "tasks": after } });
         Manifest { source: "f".into(), name: name.into(), task }
+    }
+
+    #[test]
+    fn only_a_refusal_of_the_one_step_itself_leads_to_several() {
+        let goes_on = |status, body: &str| obstacle(&Problem::read(status, body)).is_some();
+        assert!(goes_on(405, r#"{"code": "method_not_allowed"}"#), "an older node takes the word for an id");
+        assert!(goes_on(422, r#"{"code": "limit_reached"}"#));
+        assert!(!goes_on(422, r#"{"code": "limit_reached", "errors": [{"pointer": "/tasks/0"}]}"#));
+        assert!(!goes_on(403, r#"{"code": "forbidden", "errors": [{"pointer": "/delete/0"}]}"#));
+        assert!(!goes_on(429, r#"{"code": "too_often"}"#));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::failure::Failure;
+use super::manifest::tasks_in;
 use crate::text;
 
 /// Bytes of the largest file that is sent: what the API takes for one body.
@@ -16,6 +17,27 @@ const BODY_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads a document, which must be one JSON object; `of_many` says how several are sent.
 pub(super) fn read_json(file: &Path, of_many: &str) -> Result<String, Failure> {
+    one_object(file, read(file)?, of_many)
+}
+
+/// Reads one task as JSON text: from a file in TOML or YAML if its ending says so, and otherwise as [`read_json`] does.
+pub(super) fn read_task(file: &Path, of_many: &str) -> Result<String, Failure> {
+    let text = read(file)?;
+    let kind = file.extension().and_then(|kind| kind.to_str());
+    // JSON is sent as it is, whatever its file is called.
+    if !matches!(kind, Some("toml" | "yaml" | "yml")) || serde_json::from_str::<Value>(&text).is_ok() {
+        return one_object(file, text, of_many);
+    }
+    match &tasks_in(&file.display().to_string(), kind, &text)?[..] {
+        [task] => one_object(file, task.to_string(), of_many),
+        tasks => {
+            let message = format!("{} holds {} tasks, and one is expected", file.display(), tasks.len());
+            Err(Failure::stopped(message).advise("`escapement apply -f` takes any number"))
+        }
+    }
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
     let read = if file == Path::new("-") {
         text::read(io::stdin().lock().take(BODY_BYTES_MAX + 1))
     } else {
@@ -28,6 +50,10 @@ pub(super) fn read_json(file: &Path, of_many: &str) -> Result<String, Failure> {
             file.display()
         )));
     }
+    Ok(text)
+}
+
+fn one_object(file: &Path, text: String, of_many: &str) -> Result<String, Failure> {
     match serde_json::from_str(&text) {
         Ok(Value::Object(_)) => Ok(text),
         Ok(Value::Array(_)) => {
@@ -63,6 +89,23 @@ mod tests {
         check_file("7", Err("does not hold an object"));
         check_file("{\n  name: 1}", Err("line 2 column 3"));
         check_file(&format!("{{\"a\":\"{}\"}}", "x".repeat(1024 * 1024)), Err("larger than the 1 MiB"));
+    }
+
+    #[test]
+    fn a_task_is_read_in_the_form_that_its_file_is_named_for() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let read = |name: &str, contents: &str| {
+            let path = directory.path().join(name);
+            fs::write(&path, contents).expect("written");
+            read_task(&path, "").unwrap_or_else(|failure| failure.to_string())
+        };
+        assert_eq!(read("a.toml", "priority = 7"), r#"{"priority":7}"#);
+        assert_eq!(read("a.toml", "[[tasks]]\npriority = 7"), r#"{"priority":7}"#);
+        assert_eq!(read("a.yml", "priority: 7"), r#"{"priority":7}"#);
+        assert_eq!(read("a.yaml", r#"{"z": 1.0, "a": 2}"#), r#"{"z": 1.0, "a": 2}"#);
+        assert!(read("a.yaml", "name: a\n---\nname: b").contains("holds 2 tasks"));
+        assert!(read("a.toml", "a = ").contains("is not TOML"));
+        assert!(read("a.json", "priority: 7").contains("is not JSON"));
     }
 
     #[test]

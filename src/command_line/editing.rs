@@ -2,9 +2,13 @@
 //!
 //! Invariant: what was written is lost only when the node has taken it.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+
+use escapement_domain::identifier::TaskId;
+use serde_json::Value;
 
 use super::client::{Answer, Client, Request};
 use super::export::editable;
@@ -16,7 +20,8 @@ use super::task::Found;
 /// Lets somebody change a task, and replaces it by what became of it. None if nothing did.
 pub(super) async fn edit(client: &Client, task: Found) -> Result<Option<Answer>, Failure> {
     let present = client.ask(&Request::get(task.path(&[]))).await?.json()?;
-    let before = written(&editable(client, &present).await)?;
+    let names = predecessors(client, &present).await;
+    let before = written(&editable(client, &present, &names).await)?;
     let file = std::env::temp_dir().join(format!("escapement-{}.yaml", system::fresh_id()));
     fs::write(&file, &before).map_err(|error| Failure::file("write", &file, &error))?;
     open(&file)?;
@@ -33,10 +38,40 @@ pub(super) async fn edit(client: &Client, task: Found) -> Result<Option<Answer>,
     let manifests = parse(&file.display().to_string(), None, &after).map_err(kept)?;
     let [changed] = &manifests[..] else { return Err(kept(Failure::stopped("one task is expected"))) };
     let version = format!("\"{}\"", present["version"].as_u64().unwrap_or_default());
-    let request = Request::put(task.path(&[])).header("if-match", &version)?.body(changed.task.to_string());
+    let body = with_ids(changed.task.clone(), &names).to_string();
+    let request = Request::put(task.path(&[])).header("if-match", &version)?.body(body);
     let answer = client.ask(&request).await.map_err(kept)?;
     remove(&file);
     Ok(Some(answer))
+}
+
+/// The names of the tasks that one runs after, by their ids, as far as a name means that task alone.
+async fn predecessors<'a>(client: &Client, task: &'a Value) -> BTreeMap<&'a str, Value> {
+    let mut names = BTreeMap::new();
+    for id in task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        if let Some(name) = only_name(client, id).await {
+            names.insert(id, name.into());
+        }
+    }
+    names
+}
+
+async fn only_name(client: &Client, id: &str) -> Option<String> {
+    let task = client.ask(&Request::get(["api", "scheduled-tasks", id])).await.ok()?.json().ok()?;
+    // A name that looks like an id would be taken for one.
+    let name = task["name"].as_str().filter(|name| name.parse::<TaskId>().is_err())?;
+    client.ask(&Request::get(["api", "scheduled-tasks", "by-name", name])).await.ok()?;
+    Some(name.to_owned())
+}
+
+/// Puts the ids back for the names that were shown: they mean what they meant then, and nodes of older releases take ids alone.
+fn with_ids(mut task: Value, names: &BTreeMap<&str, Value>) -> Value {
+    for named in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some((id, _)) = names.iter().find(|(_, name)| **name == *named) {
+            *named = Value::from(*id);
+        }
+    }
+    task
 }
 
 /// Opens a file in the editor that somebody likes, and waits until it is closed.

@@ -61,9 +61,9 @@ impl ExportCommand {
     }
 }
 
-/// A task as somebody edits it: without what it has anyway.
-pub(super) async fn editable(client: &Client, task: &Value) -> Value {
-    definition(task, &BTreeMap::new(), &defaults(client).await)
+/// A task as somebody edits it: without what it has anyway, and with these names for ids.
+pub(super) async fn editable(client: &Client, task: &Value, names: &BTreeMap<&str, Value>) -> Value {
+    definition(task, names, &defaults(client).await)
 }
 
 /// What a task has if nobody says it; nothing for whoever may not create one, who gets every field.

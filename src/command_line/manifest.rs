@@ -88,8 +88,8 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(found)
 }
 
-/// Takes a text apart. Without an ending it may be YAML, of which JSON is a part.
-pub(super) fn parse(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<Manifest>, Failure> {
+/// The tasks in a text, named or not. Without an ending it may be YAML, of which JSON is a part.
+pub(super) fn tasks_in(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<Value>, Failure> {
     let wrong = |what: &str, error: &dyn std::fmt::Display| {
         Failure::stopped(format!("{source} is not {what}: {error}"))
     };
@@ -108,6 +108,12 @@ pub(super) fn parse(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<
     };
     let mut tasks = Vec::new();
     documents.into_iter().for_each(|document| take_apart(document, &mut tasks));
+    Ok(tasks)
+}
+
+/// Takes a text apart into tasks, each of which has a name.
+pub(super) fn parse(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<Manifest>, Failure> {
+    let tasks = tasks_in(source, kind, text)?;
     let count = tasks.len();
     let place =
         |number: usize| if count == 1 { source.to_owned() } else { format!("{source}, task {number}") };

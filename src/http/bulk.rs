@@ -33,10 +33,11 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let (place, items) = items_of(node)?;
+    let names = call.service.names_in(&caller, &items).await?;
     let outcomes = if atomic {
         let (mut checked, mut faults) = (Vec::with_capacity(items.len()), Vec::new());
         for (index, item) in items.into_iter().enumerate() {
-            match call.service.check_new(&caller, item, &format!("{place}/{index}")) {
+            match call.service.check_new_among(&caller, item, &format!("{place}/{index}"), &names) {
                 Ok(task) => checked.push(task),
                 Err(found) => faults.extend(found),
             }
@@ -49,7 +50,8 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         let created = created.map_err(|error| Problem::from(error).below(place))?;
         created.into_iter().map(BulkOutcome::Created).collect()
     } else {
-        let items = items.into_iter().map(|item| call.service.check_new(&caller, item, "")).collect();
+        let items =
+            items.into_iter().map(|item| call.service.check_new_among(&caller, item, "", &names)).collect();
         call.service.create_tasks(&caller, items).await?
     };
     Ok(HttpResponse::Ok().json(BulkResult::of(outcomes)))

@@ -41,6 +41,7 @@ const OPEN: [(About, &[&str]); 6] = [
             "list_tasks",
             "create_task",
             "create_tasks",
+            "apply_tasks",
             "get_task_by_name",
             "put_task_by_name",
             "plan_task_by_name",

@@ -8,6 +8,7 @@
 mod admission;
 mod alerts;
 mod api_keys;
+mod applying;
 mod audit;
 mod backup;
 mod breakers;

@@ -1,11 +1,13 @@
 //! Tasks by their names.
 
 use actix_web::HttpResponse;
+use serde_json::Value;
 
 use super::dto::task::{Task, TaskPlan};
 use super::put_answer;
 use super::request::{Call, Content};
 use super::tasks::{Answer, expected_version, task_answer};
+use crate::json::{self, Node, Shape};
 use crate::task_document::TaskDefinition;
 
 /// Returns the task of a name.
@@ -30,7 +32,7 @@ pub(super) async fn get(call: Call) -> Answer {
     Ok(task_answer(HttpResponse::Ok(), task))
 }
 
-/// Creates the task of a name, or replaces it: sent twice, it is there once. What is already so is left alone.
+/// Creates the task of a name, or replaces it: sent twice, it is there once. What is already so is left alone. `name` may be left out of the body.
 #[utoipa::path(
     put, path = "/api/scheduled-tasks/by-name/{name}", operation_id = "put_task_by_name", tag = "tasks",
     params(
@@ -50,6 +52,8 @@ pub(super) async fn put(call: Call, body: Content) -> Answer {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let (caller, name) = (call.writer(None)?, call.text_segment("name"));
+    let named = with_name(node, &name);
+    let node = named.as_ref().map_or(Ok(node), |text| json::parse(text.as_bytes()))?;
     let expected = match call.if_match()? {
         None => None,
         Some(_) => expected_version(&call, &caller, call.service.task_named(&caller, &name).await?).await?,
@@ -73,6 +77,8 @@ pub(super) async fn plan(call: Call, body: Content) -> Answer {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let (caller, name) = (call.writer(None)?, call.text_segment("name"));
+    let named = with_name(node, &name);
+    let node = named.as_ref().map_or(Ok(node), |text| json::parse(text.as_bytes()))?;
     let plan = call.service.plan_task_named(&caller, &name, node).await?;
     Ok(HttpResponse::Ok().json(TaskPlan::from(plan)))
 }
@@ -99,4 +105,17 @@ pub(super) async fn delete(call: Call, body: Content) -> Answer {
     let expected = expected_version(&call, &caller, id).await?;
     call.service.delete_task(&caller, id, expected).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+/// The text of a task with the name from the path, if it has none of its own. Its other fields stay as they were written.
+fn with_name(task: Node<'_>, name: &str) -> Option<String> {
+    let (own, others): (Vec<_>, Vec<_>) = task.entries()?.into_iter().partition(|(key, _)| key == "name");
+    if own.iter().any(|(_, value)| value.shape() != Shape::Null) {
+        return None;
+    }
+    let mut text = format!("{{\"name\":{}", Value::from(name));
+    for (key, value) in others {
+        text += &format!(",{}:{}", Value::from(key), value.text());
+    }
+    Some(text + "}")
 }

@@ -17,7 +17,7 @@ use utoipa::{Modify, OpenApi};
 use self::permissions::Permissions;
 use super::problem::{PROBLEM_JSON, ProblemBody};
 use super::{
-    alerts, api_keys, audit, backup, breakers, bulk, calendars, cluster, dead_letters, event_feed,
+    alerts, api_keys, applying, audit, backup, breakers, bulk, calendars, cluster, dead_letters, event_feed,
     executions, gates, leasing, legal_holds, named_tasks, notifications, occurrences, pings, publications,
     quotas, reports, revoked_tokens, runs, schedules, secrets, statistics, system, tasks, tenants, users,
 };
@@ -30,7 +30,7 @@ pub use tasks_schema::tasks_schema;
     info(title = "Escapement", description = "A scheduler that fires every task exactly once, on a Raft-replicated event log. A path answers with and without its trailing slash; /api/v1/… is the same as /api/…."),
     paths(
         tasks::create, tasks::list, tasks::upcoming, tasks::get, tasks::update, tasks::delete, tasks::run, tasks::pause,
-        named_tasks::get, named_tasks::put, named_tasks::plan, named_tasks::delete,
+        named_tasks::get, named_tasks::put, named_tasks::plan, named_tasks::delete, applying::apply,
         tasks::resume, tasks::next, tasks::explain, tasks::events, schedules::forecast, occurrences::change, occurrences::list, occurrences::backfill,
         occurrences::backfills, occurrences::cancel_backfill, bulk::create, calendars::put, calendars::list, calendars::get,
         calendars::delete, secrets::put, secrets::list, secrets::delete, api_keys::create, api_keys::list, api_keys::revoke, revoked_tokens::revoke, revoked_tokens::list, users::disable, users::list, users::enable,

@@ -214,6 +214,14 @@ impl Problem {
         self
     }
 
+    /// Says which part of the content it is about, unless it names fields itself.
+    pub(super) fn about(mut self, pointer: &str) -> Self {
+        if self.errors.is_empty() {
+            self.errors.push(FieldError { pointer: pointer.into(), detail: self.detail.clone() });
+        }
+        self
+    }
+
     /// The answer, for the request with this correlation id.
     pub(super) fn respond(&self, correlation_id: &str) -> HttpResponse {
         let body = ProblemBody {
@@ -391,7 +399,8 @@ impl From<Rejection> for Problem {
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant held"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
-            Rejection::Overdue { .. } => Self::passing("busy", "Busy", detail),
+            Rejection::ChangeRefused { pointer, cause, .. } => Self::from((**cause).clone()).about(pointer),
+            Rejection::Overdue { .. } | Rejection::Overtaken { .. } => Self::passing("busy", "Busy", detail),
             Rejection::Expired { .. } => Self::passing(
                 "expired",
                 "Expired",

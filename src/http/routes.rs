@@ -9,16 +9,17 @@ use actix_web::web::{
 };
 
 use super::{
-    alerts, api_keys, audit, backup, breakers, bulk, calendars, cluster, dashboard, dead_letters, event_feed,
-    executions, gates, leasing, legal_holds, named_tasks, notifications, occurrences, pings, publications,
-    quotas, reports, revoked_tokens, runs, schedules, secrets, statistics, system, tasks, tenants, users,
+    alerts, api_keys, applying, audit, backup, breakers, bulk, calendars, cluster, dashboard, dead_letters,
+    event_feed, executions, gates, leasing, legal_holds, named_tasks, notifications, occurrences, pings,
+    publications, quotas, reports, revoked_tokens, runs, schedules, secrets, statistics, system, tasks,
+    tenants, users,
 };
 
 /// Bytes of a body.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// The patterns of every path.
-pub(super) const PATTERNS: [&str; 93] = [
+pub(super) const PATTERNS: [&str; 94] = [
     "/",
     "/healthz",
     "/readyz",
@@ -27,6 +28,7 @@ pub(super) const PATTERNS: [&str; 93] = [
     "/.well-known/jwks.json",
     "/api/scheduled-tasks",
     "/api/scheduled-tasks/bulk",
+    "/api/scheduled-tasks/apply",
     "/api/scheduled-tasks/upcoming",
     "/api/scheduled-tasks/by-name/{name}",
     "/api/scheduled-tasks/by-name/{name}/plan",
@@ -147,7 +149,14 @@ fn tasks(config: &mut ServiceConfig) {
         .service(
             resource("/api/scheduled-tasks").route(get().to(tasks::list)).route(post().to(tasks::create)),
         )
-        .service(resource("/api/scheduled-tasks/bulk").app_data(bulk_config).route(post().to(bulk::create)))
+        .service(
+            resource("/api/scheduled-tasks/bulk")
+                .app_data(bulk_config.clone())
+                .route(post().to(bulk::create)),
+        )
+        .service(
+            resource("/api/scheduled-tasks/apply").app_data(bulk_config).route(post().to(applying::apply)),
+        )
         .service(resource("/api/scheduled-tasks/upcoming").route(get().to(tasks::upcoming)))
         // Ahead of those of ids: a task may be called `run`. The fixed prefix spares other requests two regular expressions.
         .service(

@@ -3,13 +3,19 @@
 //! Names need not be unique, so that a name may mean several tasks: then somebody has to choose. Absent on purpose: a rule of the
 //! replicated state that no two tasks have one name.
 
+use std::collections::BTreeSet;
+
+use escapement_actors::intent::{Draft, Wish, Wishes};
 use escapement_domain::answer::Rejection;
+use escapement_domain::codec::Since;
 use escapement_domain::command::Idempotency;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
 
 use super::Service;
 use super::caller::{Caller, Consistency, fingerprint};
+use super::changing::FORMAT;
 use super::failure::ServiceError;
 use super::listing::TaskFilter;
 use super::validation::{Checked, Fault, WantedState};
@@ -17,6 +23,7 @@ use super::view::{TaskState, TaskView};
 use crate::json::Node;
 use crate::json::shown;
 use crate::security::Permission;
+use crate::task_document::{TaskNames, names_awaited};
 
 /// Tasks of one name that are listed when somebody has to choose.
 const CANDIDATES_MAX: usize = 10;
@@ -65,6 +72,31 @@ impl Service {
         }
     }
 
+    /// What the names mean by which these documents name the tasks that they run after.
+    ///
+    /// # Errors
+    /// [`ServiceError`], only if there are such names.
+    pub async fn names_in(&self, caller: &Caller, tasks: &[Node<'_>]) -> Result<TaskNames, ServiceError> {
+        let names: BTreeSet<String> = tasks.iter().copied().flat_map(names_awaited).collect();
+        if !names.is_empty() {
+            caller.may(Permission::Read)?;
+            self.settle_read(caller.consistency).await?;
+        }
+        Ok(self.tasks_named(caller, names).await)
+    }
+
+    /// The tasks within reach that have each of some names, as this node has them.
+    pub(super) async fn tasks_named(&self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
+        let mut meant = TaskNames::new();
+        for name in names {
+            let filter = TaskFilter { name: Some(name.clone()), ..TaskFilter::default() };
+            let found = self.fitting(caller, &filter, None, CANDIDATES_MAX).await;
+            meant.insert(name, found.iter().map(|(task, _)| task.id).collect());
+            tokio::task::yield_now().await;
+        }
+        meant
+    }
+
     /// Creates the task of a name, or replaces it. Says whether it is new. What is already so is left alone.
     ///
     /// # Errors
@@ -79,22 +111,29 @@ impl Service {
         caller.may(Permission::CreateTasks)?;
         let caller = Caller { idempotency: None, consistency: Consistency::Linearizable, ..caller.clone() };
         for _ in 0..LOOKS {
+            let seen = self.parts.machine.read(Replica::revisions);
             let put = match self.task_named(&caller, name).await {
                 Ok(id) => {
                     self.replace_named(&caller, id, expected_version, node).await.map(|task| (false, task))
                 }
                 Err(ServiceError::NoTaskNamed { .. }) => {
-                    self.create_named(&caller, name, node).await.map(|task| (true, task))
+                    self.create_named(&caller, name, node, seen).await.map(|task| (true, task))
                 }
                 Err(error) => return Err(error),
             };
             match put {
-                Err(ServiceError::NoSuchTask | ServiceError::Rejected(Rejection::KeyReused)) => {}
+                Err(
+                    ServiceError::NoSuchTask
+                    | ServiceError::Rejected(Rejection::KeyReused | Rejection::Overtaken { .. }),
+                ) => {}
                 put => return put,
             }
         }
+        if self.parts.machine.read(Replica::format) >= FORMAT {
+            return Err(ServiceError::Busy);
+        }
         // Of a task that was deleted within the hour its key is used up.
-        let checked = self.check_named(&caller, name, node)?;
+        let checked = self.check_named(&caller, name, node).await?;
         Ok((true, self.create_task(&caller, checked).await?))
     }
 
@@ -111,7 +150,7 @@ impl Service {
         caller.may(Permission::CreateTasks)?;
         let (checked, present) = match self.task_named(caller, name).await {
             Ok(id) => (self.check_replacement(caller, id, node).await?, Some(self.task(caller, id).await?)),
-            Err(ServiceError::NoTaskNamed { .. }) => (self.check_named(caller, name, node)?, None),
+            Err(ServiceError::NoTaskNamed { .. }) => (self.check_named(caller, name, node).await?, None),
             Err(error) => return Err(error),
         };
         let change = match &present {
@@ -147,15 +186,23 @@ impl Service {
         self.update_task(caller, id, expected_version, checked).await
     }
 
-    /// Creates it under a key that everybody has who creates the same task by this name: of those who do so at once one does, and the
-    /// others have its answer, or are told to look again.
+    /// Creates it unless a task has got its name since `seen` definitions had come: of those who do so at once one does, and the others
+    /// are told to look again. In an older format a key sees to that, which everybody has who creates a task by this name.
     async fn create_named(
         &self,
         caller: &Caller,
         name: &str,
         node: Node<'_>,
+        seen: u64,
     ) -> Result<TaskView, ServiceError> {
-        let checked = self.check_named(caller, name, node)?;
+        let checked = self.check_named(caller, name, node).await?;
+        if self.parts.machine.read(Replica::format) >= FORMAT {
+            let (task, paused) = (self.fresh_task(), checked.state == Some(WantedState::Paused));
+            let create = Wish::Create(Box::new(Draft { task, definition: checked.definition, paused }));
+            let wishes = Wishes { items: vec![("".into(), create)], seen, since: Since };
+            self.change_tasks(caller, wishes).await.map_err(|unchanged| unchanged.error)?;
+            return self.written(caller, task);
+        }
         let digest = fingerprint("", &[&node.canonical()]);
         // No client can send such a key.
         let key = format!("\n{name}").into();
@@ -163,15 +210,22 @@ impl Service {
         self.create_task(&caller, checked).await
     }
 
-    fn check_named(&self, caller: &Caller, name: &str, node: Node<'_>) -> Result<Checked, ServiceError> {
-        let checked = self.check_new(caller, node, "").map_err(|faults| ServiceError::Invalid { faults })?;
+    async fn check_named(
+        &self,
+        caller: &Caller,
+        name: &str,
+        node: Node<'_>,
+    ) -> Result<Checked, ServiceError> {
+        let names = self.names_in(caller, &[node]).await?;
+        let checked = self.check_new_among(caller, node, "", &names);
+        let checked = checked.map_err(|faults| ServiceError::Invalid { faults })?;
         same_name(&checked.definition.name, name)?;
         Ok(checked)
     }
 }
 
 /// Whether a task is as somebody wants it.
-fn is_so(wanted: &Checked, present: &TaskView) -> bool {
+pub(super) fn is_so(wanted: &Checked, present: &TaskView) -> bool {
     let is_paused = present.state == TaskState::Paused;
     let keeps_state = wanted.state.is_none_or(|state| (state == WantedState::Paused) == is_paused);
     keeps_state && wanted.definition == present.definition

@@ -95,6 +95,7 @@ impl Service {
             | Intent::CreateTasks(_)
             | Intent::StageTasks { .. }
             | Intent::UpdateTask { .. } => true,
+            Intent::ChangeTasks(wishes) => wishes.items.iter().any(|(_, wish)| wish.definition().is_some()),
             Intent::Shared(request) => matches!(request, Request::PublishEvent { .. }),
             Intent::Backfill { .. } | Intent::OfTask(..) => false,
         };

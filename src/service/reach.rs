@@ -12,6 +12,7 @@ use super::Service;
 use super::caller::{Caller, Consistency};
 use super::failure::ServiceError;
 use super::validation::Fault;
+use crate::task_document::TaskNames;
 
 impl Caller {
     fn limits(&self) -> Option<&Arc<KeyLimits>> {
@@ -76,8 +77,15 @@ impl Service {
         Ok(self.find_execution(caller, id)?.task)
     }
 
-    /// What keeps a caller from writing a definition: its task would be beyond reach, or would run after one that is.
-    pub(super) fn beyond_reach(&self, caller: &Caller, definition: &Definition, pointer: &str) -> Vec<Fault> {
+    /// What keeps a caller from writing a definition: its task would be beyond reach, or would run after one that is. What `names`
+    /// mean is within reach, or is created with it.
+    pub(super) fn beyond_reach(
+        &self,
+        caller: &Caller,
+        definition: &Definition,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Vec<Fault> {
         let Some(limits) = caller.limits() else { return Vec::new() };
         let (rules, mut faults) = (Rules::of(definition), Vec::new());
         if !limits.reaches(&rules) {
@@ -86,7 +94,8 @@ impl Service {
             faults.push(Fault { pointer: format!("{pointer}/labels"), detail });
         }
         let awaited = rules.after.iter().flat_map(|after| &after.tasks);
-        for task in awaited.filter(|task| !self.reaches_task(caller, **task)) {
+        let is_named = |task: &TaskId| names.values().any(|tasks| tasks.contains(task));
+        for task in awaited.filter(|task| !self.reaches_task(caller, **task) && !is_named(task)) {
             let detail = format!("there is no task {task}");
             faults.push(Fault { pointer: format!("{pointer}/trigger"), detail });
         }

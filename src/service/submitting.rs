@@ -56,18 +56,23 @@ impl Service {
         idempotency: Option<Idempotency>,
         intent: Intent,
     ) -> Result<Carried, ServiceError> {
-        let client = Client {
+        let client = self.client(caller, idempotency);
+        let answer = self.parts.leader.submit(Submission { client, intent }).await?;
+        let accepted = answer.outcome?;
+        self.await_applied(answer.index).await?;
+        Ok(Carried { index: answer.index, accepted })
+    }
+
+    /// A caller as the log knows them, with a command id of its own.
+    pub(super) fn client(&self, caller: &Caller, idempotency: Option<Idempotency>) -> Client {
+        Client {
             command: self.fresh_command(),
             issued_at: self.now(),
             idempotency,
             tenant: caller.principal.tenant.as_str().into(),
             subject: caller.principal.subject.as_str().into(),
             correlation_id: caller.correlation_id.clone(),
-        };
-        let answer = self.parts.leader.submit(Submission { client, intent }).await?;
-        let accepted = answer.outcome?;
-        self.await_applied(answer.index).await?;
-        Ok(Carried { index: answer.index, accepted })
+        }
     }
 
     pub(super) fn fresh_command(&self) -> CommandId {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent};
-use escapement_domain::answer::Accepted;
+use escapement_domain::answer::{Accepted, Rejection};
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::schedule::calendar::Calendar;
@@ -18,10 +18,11 @@ use super::concealing::restore;
 use super::failure::ServiceError;
 use super::history::ExecutionRow;
 use super::naming::Named;
-use super::validation::{self, Checked, Fault, ProgramsOffered, Purpose, Surroundings, WantedState};
+use super::validation::{Checked, Fault, ProgramsOffered, Purpose, Surroundings, WantedState};
 use super::view::{TaskState, TaskView};
 use crate::json::Node;
 use crate::security::Permission;
+use crate::task_document::{TaskNames, check_among};
 
 /// The version of the formats that knows for how long a task is paused, and which notifications it names.
 const PAUSE_TERMS_SINCE: u8 = 12;
@@ -33,8 +34,22 @@ impl Service {
     /// # Errors
     /// Every fault, at least one.
     pub fn check_new(&self, caller: &Caller, node: Node<'_>, pointer: &str) -> Result<Checked, Vec<Fault>> {
+        self.check_new_among(caller, node, pointer, &TaskNames::new())
+    }
+
+    /// As [`Service::check_new`], for a task that may name those that it runs after by [these names](Service::names_in).
+    ///
+    /// # Errors
+    /// Every fault, at least one.
+    pub fn check_new_among(
+        &self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<Checked, Vec<Fault>> {
         let purpose = if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create };
-        self.check(caller, node, pointer, purpose)
+        self.check(caller, node, pointer, purpose, names)
     }
 
     fn check(
@@ -43,6 +58,7 @@ impl Service {
         node: Node<'_>,
         pointer: &str,
         purpose: Purpose,
+        names: &TaskNames,
     ) -> Result<Checked, Vec<Fault>> {
         let surroundings = Surroundings {
             now: self.now(),
@@ -53,13 +69,32 @@ impl Service {
             manages_cluster: caller.may(Permission::ManageCluster).is_ok(),
             audits: caller.may(Permission::Audit).is_ok(),
         };
-        let checked = validation::check(node, pointer, &surroundings)?;
-        let faults = self.beyond_reach(caller, &checked.definition, pointer);
+        let checked = check_among(node, pointer, &surroundings, names)?;
+        let faults = self.beyond_reach(caller, &checked.definition, pointer, names);
         if faults.is_empty() { Ok(checked) } else { Err(faults) }
     }
 
     pub(super) fn programs_offered(&self) -> ProgramsOffered {
         self.parts.machine.read(|replica| ProgramsOffered::by(replica.workers()))
+    }
+
+    /// Checks what a client wrote about a new task, and creates it.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn create_written(&self, caller: &Caller, node: Node<'_>) -> Result<TaskView, ServiceError> {
+        let names = self.names_in(caller, &[node]).await?;
+        let faults = match self.check_new_among(caller, node, "", &names) {
+            Ok(checked) => return self.create_task(caller, checked).await,
+            Err(faults) if names.values().all(|tasks| tasks.len() == 1) => {
+                return Err(ServiceError::Invalid { faults });
+            }
+            Err(faults) => faults,
+        };
+        // Each name may have meant one task when an earlier request under the same key was carried out.
+        caller.may(Permission::CreateTasks)?;
+        let earlier = self.refuse(caller, faults).await?;
+        self.written(caller, created(earlier.accepted)??)
     }
 
     /// Creates a task.
@@ -72,12 +107,7 @@ impl Service {
         let named = Named::by(&task.definition);
         let draft = Draft { task: self.fresh_task(), definition: task.definition, paused };
         let carried = self.carry_out(caller, Intent::CreateTask(Box::new(draft))).await?;
-        let Accepted::Tasks(answers) = carried.accepted else {
-            return Err(ServiceError::broken("a create was answered with something else"));
-        };
-        // Under an idempotency key this is the task of the first answer.
-        let created = answers.into_iter().next();
-        let created = created.ok_or_else(|| ServiceError::broken("a create was answered with nothing"))?;
+        let created = created(carried.accepted)?;
         self.written(caller, created.map_err(|rejection| named.refused(rejection.into()))?)
     }
 
@@ -103,11 +133,24 @@ impl Service {
     ) -> Result<Checked, ServiceError> {
         let task = self.seen_task(caller, id).await?;
         caller.may_change(&task.owner)?;
+        let names = self.names_in(caller, &[node]).await?;
+        self.check_replacement_among(caller, &task, node, "", &names)
+    }
+
+    /// As [`Service::check_replacement`], for a caller who may change the task, and with the names that it has in it.
+    pub(super) fn check_replacement_among(
+        &self,
+        caller: &Caller,
+        task: &Task,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<Checked, ServiceError> {
         let once_at = match task.rules.timing {
             Timing::Once { at, .. } => Some(at),
             Timing::Recurring | Timing::Unscheduled => None,
         };
-        let checked = self.check(caller, node, "", Purpose::Replace { once_at });
+        let checked = self.check(caller, node, pointer, Purpose::Replace { once_at }, names);
         let mut checked = checked.map_err(|faults| ServiceError::Invalid { faults })?;
         restore(&mut checked.definition.action, &task.definition.open_definition()?.action);
         Ok(checked)
@@ -275,7 +318,7 @@ impl Service {
     }
 
     /// A task for whoever has just written it.
-    fn written(&self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
+    pub(super) fn written(&self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         let view = self.view(caller, id)?;
         Ok(TaskView { warnings: self.warnings(caller, &view.definition), ..view })
     }
@@ -288,4 +331,12 @@ impl Service {
     pub(super) fn tenant_number(&self, name: &str) -> Option<escapement_domain::identifier::TenantId> {
         self.parts.machine.read(|replica| replica.tenant_number(name))
     }
+}
+
+/// What became of a new task. Under an idempotency key it is the task of the first answer.
+fn created(accepted: Accepted) -> Result<Result<TaskId, Rejection>, ServiceError> {
+    let Accepted::Tasks(answers) = accepted else {
+        return Err(ServiceError::broken("a create was answered with something else"));
+    };
+    answers.into_iter().next().ok_or_else(|| ServiceError::broken("a create was answered with nothing"))
 }

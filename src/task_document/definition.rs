@@ -18,7 +18,7 @@ use super::action::Action;
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::trigger::Trigger;
 use super::words::{Delivery, Kind, Overlap, State};
-use super::{Checked, Purpose, READ_ONLY, Surroundings, WantedState, without_instant};
+use super::{Checked, Purpose, READ_ONLY, Surroundings, TaskNames, WantedState, without_instant};
 use super::{action, http_call, inputs, names, policies, trigger};
 use crate::json::{Fault, Faults, Field, Fields};
 
@@ -151,13 +151,15 @@ impl TaskDefinition {
 pub(super) fn read(
     field: &Field<'_>,
     surroundings: &Surroundings<'_>,
+    task_names: &TaskNames,
     faults: &mut Faults,
 ) -> Option<Checked> {
     let mut fields = field.object(faults)?;
     fields.ignore(&READ_ONLY);
     let name = fields.required("name", faults).and_then(|field| name(&field, faults));
-    let trigger =
-        fields.required("trigger", faults).and_then(|field| trigger::read(&field, surroundings, faults));
+    let trigger = fields
+        .required("trigger", faults)
+        .and_then(|field| trigger::read(&field, surroundings, task_names, faults));
     let action =
         fields.required("action", faults).and_then(|field| action::read(&field, surroundings, faults));
     let inputs = fields.read("inputs", faults, inputs::read);

@@ -6,6 +6,7 @@
 //! it, and everything that only the replicated state can say, such as which calendars there are.
 
 mod action;
+mod awaited;
 mod brief;
 mod definition;
 mod http_call;
@@ -29,6 +30,8 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::Value;
 
 pub(crate) use self::action::REPORT_PERIODS;
+pub use self::awaited::TaskNames;
+pub(crate) use self::awaited::{names_awaited, written_name};
 pub(crate) use self::brief::{brief, defaults};
 pub(crate) use self::definition::{TaskDefinition, description, labels};
 pub(crate) use self::http_call::refused_url;
@@ -114,8 +117,21 @@ pub enum WantedState {
 /// # Errors
 /// Every fault, at least one.
 pub fn check(node: Node<'_>, pointer: &str, surroundings: &Surroundings<'_>) -> Result<Checked, Vec<Fault>> {
+    check_among(node, pointer, surroundings, &TaskNames::new())
+}
+
+/// As [`check`], for a task that may name those that it runs after by these names.
+///
+/// # Errors
+/// Every fault, at least one.
+pub fn check_among(
+    node: Node<'_>,
+    pointer: &str,
+    surroundings: &Surroundings<'_>,
+    task_names: &TaskNames,
+) -> Result<Checked, Vec<Fault>> {
     let mut faults = Faults::default();
-    let checked = definition::read(&Field::new(node, pointer), surroundings, &mut faults);
+    let checked = definition::read(&Field::new(node, pointer), surroundings, task_names, &mut faults);
     match checked {
         Some(checked) if faults.is_empty() => Ok(checked),
         _ => Err(faults.into_vec()),

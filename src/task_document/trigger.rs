@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::words::{AfterCondition, Fold, Gap, IfPast, Syntax};
-use super::{Purpose, Surroundings, inputs};
-use crate::json::{self, Faults, Field, Fields, shown};
+use super::{Purpose, Surroundings, TaskNames, awaited, inputs};
+use crate::json::{self, Faults, Field, Fields};
 
 const AVAILABLE: [&str; 6] = ["cron", "interval", "once", "event", "after", "manual"];
 
@@ -66,7 +66,7 @@ pub(crate) enum Trigger {
     },
     /// When other tasks end.
     After {
-        /// Their ids, 1 to 32.
+        /// Their ids or names, 1 to 32; answers have the ids.
         tasks: Vec<String>,
         /// What their ends must have been; `all_succeeded` if it is left out.
         #[serde(default)]
@@ -123,6 +123,7 @@ impl From<domain::Trigger> for Trigger {
 pub(super) fn read(
     field: &Field<'_>,
     surroundings: &Surroundings<'_>,
+    names: &TaskNames,
     faults: &mut Faults,
 ) -> Option<domain::Trigger> {
     let mut fields = field.object(faults)?;
@@ -134,7 +135,7 @@ pub(super) fn read(
         "interval" => interval(&mut fields, faults),
         "once" => once(&mut fields, surroundings, faults),
         "event" => inputs::event(&mut fields, faults),
-        "after" => after(&mut fields, faults),
+        "after" => after(&mut fields, names, faults),
         "manual" => Some(domain::Trigger::Manual),
         other => {
             kind.unknown(other, "a trigger", &AVAILABLE, faults);
@@ -201,23 +202,21 @@ fn once(
     Some(domain::Trigger::Once { at, if_past })
 }
 
-fn after(fields: &mut Fields<'_>, faults: &mut Faults) -> Option<domain::Trigger> {
+fn after(fields: &mut Fields<'_>, names: &TaskNames, faults: &mut Faults) -> Option<domain::Trigger> {
     let field = fields.required("tasks", faults);
     let before = faults.len();
     let condition = fields.read("condition", faults, Field::word);
     let elements = field.as_ref().and_then(|field| field.elements(faults)).unwrap_or_default();
     let mut tasks: Vec<TaskId> = Vec::with_capacity(elements.len());
-    for element in &elements {
+    // Of too many, that they are is all there is to say.
+    for element in elements.iter().take(AWAITED_PER_TASK_MAX) {
         let Some(text) = element.string(faults) else { continue };
-        match text.parse() {
+        match awaited::meant(&text, names) {
             Ok(task) if tasks.contains(&task) => {
                 faults.add(&element.pointer, format!("{task} is named twice; each task is waited for once"));
             }
             Ok(task) => tasks.push(task),
-            Err(_) => faults.add(
-                &element.pointer,
-                format!("the id of a task, a UUID, is expected, not `{}`", shown(&text)),
-            ),
+            Err(detail) => faults.add(&element.pointer, detail),
         }
     }
     if let Some(field) = field.filter(|_| !(1..=AWAITED_PER_TASK_MAX).contains(&elements.len()))

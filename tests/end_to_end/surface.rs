@@ -14,6 +14,7 @@ fn the_description_names_every_call() {
     for (path, methods) in [
         ("/api/scheduled-tasks", &["get", "post"][..]),
         ("/api/scheduled-tasks/bulk", &["post"]),
+        ("/api/scheduled-tasks/apply", &["post"]),
         ("/api/scheduled-tasks/upcoming", &["get"]),
         ("/api/scheduled-tasks/{id}", &["get", "put", "delete"]),
         ("/api/scheduled-tasks/by-name/{name}", &["get", "put", "delete"]),

@@ -5,8 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, run};
+use crate::harness::cluster::{Cluster, Settings};
+use crate::harness::definitions::{await_status, every_second, manual, noop, run, with};
 use crate::harness::development::Development;
 use crate::harness::program::{Ran, ask, command};
 
@@ -64,6 +64,146 @@ fn tasks_become_what_files_say() {
     let only = exported.split("---\n").find(|task| task.contains("name: nightly")).expect("there");
     let pruned = apply(&api, only, &["--prune", "team=ops"]).expect(0).json();
     assert_eq!((&pruned["deleted"], names(&api)), (&json!(["report"]), vec!["nightly".to_owned()]));
+}
+
+/// Tasks in a file, each by hand or after others.
+fn file(tasks: &[(&str, &[&str])]) -> String {
+    let task = |(name, after): &(&str, &[&str])| {
+        let trigger = if after.is_empty() { manual() } else { json!({ "type": "after", "tasks": after }) };
+        with(noop(name, &trigger), json!({ "labels": { "team": "ops" } }))
+    };
+    tasks.iter().map(task).collect::<Value>().to_string()
+}
+
+#[test]
+fn a_refusal_by_a_quota_or_a_cycle_leaves_nothing_behind() {
+    let development = Development::start();
+    let api = development.api();
+    apply(&api, &file(&[("y1", &[]), ("y2", &["y1"])]), &[]).expect(0);
+    let tenant = text(&api.get("/api/scheduled-tasks/by-name/y1"), "tenant");
+    ask(&api, &["quota", "put", &tenant, "--tasks", "3"], None).expect(0);
+    for (tasks, told) in [
+        (file(&[("a", &[]), ("b", &[]), ("c", &[])]), "task 2: `b`: the tenant's quota is reached"),
+        (file(&[("n1", &[]), ("y1", &["n1", "y2"])]), "task 2: `y1`: /trigger/tasks/1: the tasks would wait"),
+    ] {
+        for options in [&["--dry-run"][..], &[]] {
+            let refused = apply(&api, &tasks, options).expect(1);
+            assert!(refused.err.contains("nothing was changed") && refused.err.contains(told), "{refused:?}");
+            assert_eq!(names(&api), ["y1", "y2"]);
+        }
+    }
+    // What is pruned makes room, and a task that ran by hand may follow a new one.
+    let replaced = file(&[("a", &[]), ("b", &[]), ("y1", &["a"])]);
+    let done = apply(&api, &replaced, &["--prune", "team=ops"]).expect(0);
+    assert_eq!((&done.json()["changed"], done.err.as_str()), (&json!(["y1"]), ""));
+    assert_eq!(names(&api), ["y1", "a", "b"]);
+    assert_eq!(api.get("/api/scheduled-tasks/by-name/y1")["trigger"]["type"], "after");
+}
+
+#[test]
+fn deployments_at_once_give_one_task_of_each_name() {
+    let cluster = Cluster::start(3);
+    apply(&cluster.any(), &file(&[("first", &[])]), &[]).expect(0);
+    for round in 0..5 {
+        let (a, b) = (format!("a{round}"), format!("b{round}"));
+        let changes = json!({ "tasks": [noop(&a, &manual()), noop(&b, &manual())] });
+        let (path, task) = (format!("/api/scheduled-tasks/by-name/{b}"), changes["tasks"][1].to_string());
+        std::thread::scope(|scope| {
+            for node in 1..=3 {
+                let (api, other) = (cluster.api(node), cluster.api(node));
+                let (changes, path, task) = (&changes, &path, &task);
+                scope.spawn(move || api.post("/api/scheduled-tasks/apply", changes).expect(200));
+                scope.spawn(move || assert!(other.send("PUT", path, &[], Some(task)).status <= 201));
+            }
+        });
+    }
+    assert_eq!(names(&cluster.any()).len(), 11);
+}
+
+#[test]
+fn tasks_that_fire_all_the_time_are_changed_in_one_step() {
+    let cluster = Cluster::start(3);
+    let api = cluster.api(cluster.follower());
+    let task = |number, priority| {
+        with(noop(&format!("t{number}"), &every_second()), json!({ "priority": priority }))
+    };
+    // One by one, so that their instants are spread over the second.
+    (0..60).for_each(|number| drop(api.create(&task(number, 0))));
+    for priority in 1..=9 {
+        let tasks: Value = (0..60).map(|number| task(number, priority)).collect();
+        let done = api.post("/api/scheduled-tasks/apply", &json!({ "tasks": tasks })).expect(200);
+        assert_eq!(done["changed"].as_array().map(Vec::len), Some(60));
+    }
+    ask(&api, &["audit", "verify"], None).expect(0);
+}
+
+#[test]
+fn what_cannot_be_done_in_one_step_is_done_in_several() {
+    let check = |api: &Api, tasks: &str, count: usize, why: &str| {
+        let done = apply(api, tasks, &[]).expect(0);
+        assert!(done.err.contains("in several steps") && done.err.contains(why), "{}", done.err);
+        assert_eq!(names(api).len(), count);
+    };
+    let variables = vec![("ESCAPEMENT__STORAGE__FORMAT", "13")];
+    let pinned = Cluster::start_with(1, Settings { variables, ..Settings::default() });
+    check(&pinned.any(), &file(&[("a", &[]), ("b", &["a"])]), 2, "older format");
+
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let large =
+        |number| with(noop(&format!("t{number}"), &manual()), json!({ "description": "x".repeat(4_000) }));
+    check(&api, &(0..64).map(large).collect::<Value>().to_string(), 64, "too large");
+    let create = ["token", "create", "--name", "ci", "--role", "editor", "--call"];
+    let calls = ["put_task_by_name,plan_task_by_name,list_tasks"];
+    let key = api.with_token(ask(&api, &[&create[..], &calls[..]].concat(), None).expect(0).out.trim());
+    check(&key, &file(&[("a", &[])]), 65, "apply_tasks");
+}
+
+#[test]
+fn a_key_that_is_limited_to_a_label_applies_within_it() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let other = api.create_id(&noop("other", &manual()));
+    let create = ["token", "create", "--name", "ci", "--role", "admin", "--label", "team=ops"];
+    let key = api.with_token(ask(&api, &create, None).expect(0).out.trim());
+    assert_eq!(apply(&key, &file(&[("a", &[]), ("b", &["a"])]), &[]).expect(0).err, "");
+    let send = |changes: Value| key.post("/api/scheduled-tasks/apply", &changes);
+    for tasks in
+        [file(&[("c", &["other"])]), file(&[("c", &[&other])]), json!([noop("c", &manual())]).to_string()]
+    {
+        send(json!({ "tasks": serde_json::from_str::<Value>(&tasks).expect("JSON") })).expect(422);
+    }
+    assert_eq!(send(json!({ "delete": [other] })).expect(200)["deleted"], json!([]));
+    assert_eq!(names(&api), ["other", "a", "b"]);
+}
+
+#[test]
+fn a_task_in_toml_names_its_predecessor_and_is_edited_so() {
+    let development = Development::start();
+    let api = development.api();
+    let nightly = api.create_id(&noop("nightly", &manual()));
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let (path, shown) = (directory.path().join("b.toml"), directory.path().join("shown"));
+    let task = "name = 'b'\ntrigger = {type = 'after', tasks = ['nightly']}\naction = {type = 'builtin', operation = 'noop'}";
+    fs::write(&path, task).expect("written");
+    for words in [&["task", "create"][..], &["task", "update", "b"]] {
+        ask(&api, &[words, &["-f", path.to_str().expect("UTF-8")]].concat(), None).expect(0);
+    }
+    let edit = |priority: u8| {
+        let mut edit = command(&["task", "edit", "b"]);
+        let script =
+            format!("sed -i -e 'w {}' -e '/^priority/d' -e '1a priority: {priority}'", shown.display());
+        edit.env("VISUAL", script).env("ESCAPEMENT_ADDRESS", development.address.to_string());
+        let edited =
+            edit.env("ESCAPEMENT_TOKEN", api.token.clone().expect("a token")).output().expect("it runs");
+        assert!(edited.status.success(), "{edited:?}");
+        let task = api.get("/api/scheduled-tasks/by-name/b");
+        assert_eq!((&task["priority"], &task["trigger"]["tasks"]), (&json!(priority), &json!([nightly])));
+        fs::read_to_string(&shown).expect("it was shown")
+    };
+    assert!(edit(1).contains("- nightly\n"));
+    api.create(&noop("nightly", &manual()));
+    assert!(edit(2).contains(&nightly), "the name is ambiguous now");
 }
 
 #[test]

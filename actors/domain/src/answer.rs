@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, CodecError, Since};
-use crate::command::Choice;
+use crate::command::{Changed, Choice};
 use crate::execution::state::Status;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::limits::COMMAND_BYTES_MAX;
@@ -121,6 +121,8 @@ pub enum Accepted {
         /// When the variant came.
         since: Since<13>,
     },
+    /// Every change of tasks was made.
+    Changed(Box<Changed>),
 }
 
 /// Why a command was not carried out. A rejection is a committed answer: the same command will get it again.
@@ -389,6 +391,22 @@ pub enum Rejection {
         hold: Arc<str>,
         /// When the variant came.
         since: Since<13>,
+    },
+    /// One of several changes of tasks is refused, and none was made.
+    #[error("{cause}")]
+    ChangeRefused {
+        /// A JSON Pointer to it within what was asked for.
+        pointer: Arc<str>,
+        /// Why.
+        cause: Box<Rejection>,
+        /// When the variant came.
+        since: Since<14>,
+    },
+    /// Changes of tasks rest on versions or on free names that are no more. Not the last word: they are planned anew.
+    #[error("somebody else changed the same tasks meanwhile")]
+    Overtaken {
+        /// When the variant came.
+        since: Since<14>,
     },
 }
 

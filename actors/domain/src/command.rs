@@ -3,6 +3,7 @@
 //! The proposer brings everything that is not deterministic: the instant, fresh identifiers, and the next instant of a
 //! schedule. How the types grow is said in [`codec`].
 
+mod changing;
 mod client;
 mod ends;
 mod planning;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::changing::{Changed, TaskChange, TaskChanges};
 pub use self::client::{Client, Idempotency};
 pub use self::ends::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 pub use self::planning::{Replanned, SetBack};
@@ -382,6 +384,8 @@ pub enum Request {
     Quota(crate::quota::QuotaRequest),
     /// A tenant is to go, with all that it has.
     DeleteTenant(crate::tenant::TenantDeletion),
+    /// Tasks are created, changed and deleted: all of them, or none.
+    ChangeTasks(TaskChanges),
 }
 
 /// What becomes of one coming occurrence.

@@ -15,6 +15,8 @@ pub const SNAPSHOT_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub const FIRES_PER_COMMAND_MAX: usize = 2_048;
 /// Tasks that one create command carries.
 pub const CREATES_PER_COMMAND_MAX: usize = 512;
+/// Tasks that one command creates, changes or deletes together.
+pub const CHANGES_PER_COMMAND_MAX: usize = 512;
 /// Results that one report carries.
 pub const RESULTS_PER_COMMAND_MAX: usize = 1_024;
 /// Attempts that one command may grant; the leader continues with the rest.

@@ -144,7 +144,7 @@ async fn propose(proposer: &Proposer, client: &Client, intent: &Intent) -> Resul
                 planned.map_or(Ok(Vec::new()), |planned| planned.backfill(*from, *to, stamp.at))?;
             Request::Backfill { task: *task, instants, concurrency: *concurrency }
         }
-        Intent::CreateTasks(_) | Intent::StageTasks { .. } | Intent::Shared(_) => {
+        Intent::CreateTasks(_) | Intent::StageTasks { .. } | Intent::Shared(_) | Intent::ChangeTasks(_) => {
             debug_assert!(false, "what is not about one task has no actor");
             return Err(SubmitError::Stopped { reason: "the request went astray".into() });
         }

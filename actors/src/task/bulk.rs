@@ -12,6 +12,7 @@ use escapement_domain::identifier::CommandId;
 use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
 use escapement_domain::timestamp::Span;
 
+use super::changing;
 use super::drafting::{Moments, each, new_task, planned, unschedulable};
 use super::proposing::Proposer;
 use crate::intent::{Draft, Intent, Submission, SubmitError};
@@ -25,6 +26,7 @@ pub(super) async fn carry(proposer: Proposer, submission: Submission) -> Result<
     match intent {
         Intent::CreateTasks(drafts) => create(&proposer, client, drafts).await,
         Intent::StageTasks { bulk, part, tasks } => stage(&proposer, client, bulk, part, tasks).await,
+        Intent::ChangeTasks(wishes) => changing::carry(&proposer, client, wishes).await,
         Intent::Shared(Request::CommitStaged { bulk, parts }) => commit(&proposer, client, bulk, parts).await,
         Intent::Shared(Request::Lease { queue, wait, .. })
             if !concerns_the_log(&proposer, &client, &queue, wait)? =>

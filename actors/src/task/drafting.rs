@@ -86,6 +86,20 @@ pub(super) fn update(
     present: Option<Present>,
     moments: Moments,
 ) -> Result<Request, SubmitError> {
+    let (rules, definition, next) = replacement(task, definition, present, moments)?;
+    Ok(Request::UpdateTask { task, expected_version, rules, definition, next })
+}
+
+/// The rules, the sealed definition and the first instant of an [`update`].
+///
+/// # Errors
+/// As there.
+pub(super) fn replacement(
+    task: TaskId,
+    definition: &Definition,
+    present: Option<Present>,
+    moments: Moments,
+) -> Result<(Box<Rules>, Sealed, Option<Timestamp>), SubmitError> {
     let rules = Rules::of(definition);
     let created_at = present.map_or(moments.at, |present| present.created_at);
     let timetable = compile(definition, task, created_at)?;
@@ -98,8 +112,7 @@ pub(super) fn update(
     if next.is_none() && moved {
         return Err(never(definition.end_at, rules.timing));
     }
-    let definition = seal(definition)?;
-    Ok(Request::UpdateTask { task, expected_version, rules: Box::new(rules), definition, next })
+    Ok((Box::new(rules), seal(definition)?, next))
 }
 
 fn first(timetable: &Timetable, rules: &Rules, moments: Moments) -> Option<Timestamp> {

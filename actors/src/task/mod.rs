@@ -11,6 +11,7 @@
 
 mod actor;
 mod bulk;
+mod changing;
 mod drafting;
 mod front;
 mod occurrences;
@@ -28,6 +29,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
+pub use self::changing::rehearse;
 use self::front::{FrontActor, Submit};
 use self::proposing::Proposer;
 use crate::intent::{Submission, SubmitError};

@@ -2,11 +2,17 @@
 //!
 //! Where the cuts fall depends on the drafts alone, so that a list that is sent again is cut in the same places.
 
+use std::sync::Arc;
+
+use escapement_domain::answer::Rejection;
 use escapement_domain::codec;
-use escapement_domain::limits::{COMMAND_BYTES_MAX, CREATES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX};
+use escapement_domain::limits::{
+    CHANGES_PER_COMMAND_MAX, COMMAND_BYTES_MAX, CREATES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
+};
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::Rules;
 
-use crate::intent::Draft;
+use crate::intent::{Draft, Wish};
 
 /// Bytes of drafts in one command: room is left for its header.
 const PART_BYTES_MAX: usize = COMMAND_BYTES_MAX - 16 * 1024;
@@ -21,7 +27,7 @@ pub fn split(drafts: Vec<Draft>) -> Vec<Vec<Draft>> {
     let mut parts: Vec<Vec<Draft>> = Vec::new();
     let mut filled = 0;
     for draft in drafts {
-        let bytes = bytes_of(&draft);
+        let bytes = bytes_of(&draft.definition);
         match parts.last_mut() {
             Some(part) if part.len() < CREATES_PER_COMMAND_MAX && filled + bytes <= PART_BYTES_MAX => {
                 filled += bytes;
@@ -36,6 +42,23 @@ pub fn split(drafts: Vec<Draft>) -> Vec<Vec<Draft>> {
     parts
 }
 
-fn bytes_of(draft: &Draft) -> usize {
-    codec::encode(&draft.definition).len() + codec::encode(&Rules::of(&draft.definition)).len() + DRAFT_BYTES
+/// Demands that changes fit into one command.
+///
+/// # Errors
+/// [`Rejection::TooMany`].
+pub fn fit_into_one(items: &[(Arc<str>, Wish)]) -> Result<(), Rejection> {
+    let too_many = |what: &str, limit: usize| Rejection::TooMany { what: what.into(), limit: limit as u64 };
+    if items.len() > CHANGES_PER_COMMAND_MAX {
+        return Err(too_many("changes in one step", CHANGES_PER_COMMAND_MAX));
+    }
+    let bytes =
+        items.iter().map(|(place, wish)| place.len() + wish.definition().map_or(DRAFT_BYTES, bytes_of));
+    if bytes.sum::<usize>() > PART_BYTES_MAX {
+        return Err(too_many("bytes of changes in one step", PART_BYTES_MAX));
+    }
+    Ok(())
+}
+
+fn bytes_of(definition: &Definition) -> usize {
+    codec::encode(definition).len() + codec::encode(&Rules::of(definition)).len() + DRAFT_BYTES
 }

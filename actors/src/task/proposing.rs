@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use escapement_domain::answer::{Answer, Rejection};
-use escapement_domain::command::{Client, Command, Origin, Request};
+use escapement_domain::command::{Client, Command, Origin, Request, TaskChange};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
 use escapement_domain::replica::Replica;
@@ -103,7 +103,7 @@ impl Proposer {
         let stamp = self.stamp()?;
         let overdue = self.machine.read(|replica| {
             let task = replica.task(replica.tenant_number(tenant)?, task)?;
-            overdue_instants(task, replica, stamp.at).or_else(|| overdue_moved(task, stamp.at))
+            overdue(task, replica, stamp.at)
         });
         let Some(request) = overdue else { return Ok(false) };
         self.propose_at(stamp, Origin::Scheduler, request).await?;
@@ -131,6 +131,9 @@ pub(super) async fn carry_unless_answered<C: Future<Output = Result<Answer, Subm
 
 /// Whether a request brings something to be kept or run. What ends, holds up or removes work is taken whatever the disk says.
 fn brings_more(request: &Request) -> bool {
+    if let Request::ChangeTasks(changes) = request {
+        return changes.items.iter().any(|(_, change)| !matches!(change, TaskChange::Delete { .. }));
+    }
     matches!(
         request,
         Request::CreateTasks(_)
@@ -144,6 +147,11 @@ fn brings_more(request: &Request) -> bool {
             | Request::PutCalendar { .. }
             | Request::PublishEvent { .. }
     )
+}
+
+/// What is to be settled next before a task changes.
+pub(super) fn overdue(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
+    overdue_instants(task, replica, at).or_else(|| overdue_moved(task, at))
 }
 
 /// What is overdue of a task's schedule, its jitter over or not.

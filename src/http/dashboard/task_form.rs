@@ -134,7 +134,10 @@ async fn check(visitor: &Visitor, task: Option<TaskId>, text: &str) -> Result<Ch
     let node = json::parse(text.as_bytes())
         .map_err(|error| vec![Fault { pointer: String::new(), detail: error.to_string() }])?;
     match task {
-        None => visitor.call.service.check_new(&visitor.caller, node, ""),
+        None => {
+            let names = visitor.call.service.names_in(&visitor.caller, &[node]).await.map_err(faults_of)?;
+            visitor.call.service.check_new_among(&visitor.caller, node, "", &names)
+        }
         Some(task) => {
             visitor.call.service.check_replacement(&visitor.caller, task, node).await.map_err(faults_of)
         }

@@ -1,6 +1,7 @@
 //! The shapes of what goes over the wire. Nothing outside of this folder's parent sees them.
 
 pub(super) mod alert;
+pub(super) mod applying;
 pub(super) mod bulk;
 pub(super) mod calendar;
 pub(super) mod cluster;

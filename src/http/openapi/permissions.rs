@@ -48,7 +48,10 @@ const CALLS: [(Permission, &[&str]); 16] = [
             "list_workers",
         ],
     ),
-    (Permission::CreateTasks, &["create_task", "create_tasks", "put_task_by_name", "plan_task_by_name"]),
+    (
+        Permission::CreateTasks,
+        &["create_task", "create_tasks", "apply_tasks", "put_task_by_name", "plan_task_by_name"],
+    ),
     (Permission::ChangeTasks, &["update_task", "delete_task", "delete_task_by_name"]),
     (
         Permission::OperateTasks,

@@ -1,5 +1,6 @@
 //! The API from outside, over a node in memory: one claim a test.
 
+mod applying;
 mod bulk;
 mod calendars;
 mod dashboard;

@@ -47,8 +47,8 @@ impl Replica {
                     // An answer does not begin a tenant anew.
                     step.tenant = TenantId::CLUSTER;
                 }
-                // Not the last word: the proposer settles what is due and asks again under the same id.
-                if !matches!(answer.outcome, Err(Rejection::Overdue { .. })) {
+                // Not the last word: the proposer settles what is due and asks again under the same id, or the same key.
+                if !matches!(answer.outcome, Err(Rejection::Overdue { .. } | Rejection::Overtaken { .. })) {
                     step.remember(client, &answer);
                 }
                 answer
@@ -146,6 +146,23 @@ impl<'a> Step<'a> {
         let client = self.client.take();
         work(self);
         self.client = client;
+    }
+
+    /// Does work that leaves neither a record nor a change of the state if it is refused. It must not touch the remembered answers,
+    /// which are too many to copy.
+    pub(super) fn all_or_none<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        let window = std::mem::take(&mut self.replica.window);
+        let (before, recorded) = (self.replica.clone(), self.records.len());
+        let outcome = work(self);
+        if outcome.is_err() {
+            *self.replica = before;
+            self.records.truncate(recorded);
+        }
+        self.replica.window = window;
+        outcome
     }
 
     /// What the scheduler does goes back to the request that its execution goes back to.
@@ -274,6 +291,7 @@ impl<'a> Step<'a> {
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
             Request::TellSettings(told) => self.tell_settings(told.node, &told.settings),
             Request::EndPauses { items, .. } => self.end_pauses(items),
+            Request::ChangeTasks(changes) => self.change_tasks(changes),
         }
     }
 

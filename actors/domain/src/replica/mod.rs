@@ -17,6 +17,7 @@ mod bulk;
 pub mod calendars;
 pub mod causes;
 pub mod chains;
+mod changing;
 pub mod corrections;
 mod evolve;
 mod executions;

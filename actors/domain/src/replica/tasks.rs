@@ -40,7 +40,7 @@ impl Step<'_> {
     }
 
     /// Refuses rules that name what is not there, or not enough of it.
-    fn may_have(&self, tenant: TenantId, task: TaskId, rules: &Rules) -> Result<(), Rejection> {
+    pub(super) fn may_have(&self, tenant: TenantId, task: TaskId, rules: &Rules) -> Result<(), Rejection> {
         self.calendars_exist(tenant, &rules.calendars)?;
         self.pools_suffice(tenant, rules)?;
         self.may_follow(tenant, task, rules)

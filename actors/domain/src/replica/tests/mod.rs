@@ -10,6 +10,7 @@ mod chain_bounds;
 mod chain_properties;
 mod chain_runs;
 mod chains;
+mod changing;
 mod clock_corrections;
 mod deadlines;
 mod ending_pauses;

@@ -1,0 +1,66 @@
+//! Changes of several tasks of which all are made or none.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::NewTask;
+use crate::codec::Since;
+use crate::identifier::TaskId;
+use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
+use crate::timestamp::Timestamp;
+
+/// Changes of tasks, made in their order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskChanges {
+    /// Each with the JSON Pointer by which a refusal names it.
+    pub items: Vec<(Arc<str>, TaskChange)>,
+    /// [How many definitions had come](crate::replica::Replica::revisions) when the names of the new tasks were found to be free.
+    pub seen: u64,
+    /// When the variant came.
+    pub since: Since<14>,
+}
+
+/// What becomes of one task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskChange {
+    /// It is created.
+    Create(NewTask),
+    /// It has another definition.
+    Update {
+        /// Which.
+        task: TaskId,
+        /// The version that was seen.
+        version: u32,
+        /// The new rules.
+        rules: Box<Rules>,
+        /// The new definition.
+        #[serde(serialize_with = "Sealed::serialize_definition")]
+        definition: Sealed,
+        /// Its first instant after the command's.
+        next: Option<Timestamp>,
+        /// Whether it is paused from now on, if that was said.
+        paused: Option<bool>,
+    },
+    /// It is deleted.
+    Delete {
+        /// Which.
+        task: TaskId,
+        /// The version that was seen.
+        version: u32,
+    },
+}
+
+/// The tasks that were changed in one step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changed {
+    /// Those that are new.
+    pub created: Vec<TaskId>,
+    /// Those that have another definition.
+    pub updated: Vec<TaskId>,
+    /// Those that are gone.
+    pub deleted: Vec<TaskId>,
+    /// When the variant came.
+    pub since: Since<14>,
+}

@@ -1,0 +1,126 @@
+//! Changes of several tasks in one command: all are made, or none.
+//!
+//! Each is decided on what those before it led to, by the rules that hold for it alone. After a refusal the state is replaced by a copy
+//! from before the first, and the records are dropped. The copy shares the tasks but not their indexes, so that its cost grows with
+//! the number of tasks; one change alone needs none. Absent on purpose: the order of the changes, which is the proposer's to find.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::apply::{Step, within};
+use crate::answer::{Accepted, Rejection};
+use crate::codec::Since;
+use crate::command::{Changed, TaskChange, TaskChanges};
+use crate::event::{Event, PauseCause};
+use crate::identifier::TaskId;
+use crate::limits::CHANGES_PER_COMMAND_MAX;
+use crate::task::decide as task_rules;
+use crate::task::state::{PauseTerms, Phase};
+
+type Item = (Arc<str>, TaskChange);
+
+impl Step<'_> {
+    pub(super) fn change_tasks(&mut self, changes: &TaskChanges) -> Result<Accepted, Rejection> {
+        let TaskChanges { items, seen, .. } = changes;
+        within("changes in one step", items.len(), CHANGES_PER_COMMAND_MAX)?;
+        if self.is_any_name_taken(items, *seen) || items.iter().any(|(_, change)| self.is_stale(change)) {
+            return Err(Rejection::Overtaken { since: Since });
+        }
+        self.has_room_for(items)?;
+        // What is refused has recorded nothing itself.
+        let changed = if items.len() > 1 {
+            self.all_or_none(|step| step.make_each(items))
+        } else {
+            self.make_each(items)
+        };
+        Ok(Accepted::Changed(Box::new(changed?)))
+    }
+
+    /// Whether a task that was created or changed since `seen` has the name of a new one.
+    fn is_any_name_taken(&self, items: &[Item], seen: u64) -> bool {
+        let names = items.iter().filter_map(|(_, change)| match change {
+            TaskChange::Create(new) => Some(new.definition.heading().ok()?.name),
+            TaskChange::Update { .. } | TaskChange::Delete { .. } => None,
+        });
+        let names: BTreeSet<&str> = names.collect();
+        if names.is_empty() || self.replica.revisions <= seen {
+            return false;
+        }
+        let chunks = self.replica.tasks.chunks().iter().filter(|chunk| chunk.revision() > seen);
+        chunks
+            .flat_map(|chunk| chunk.0.iter().flatten())
+            .filter(|task| task.tenant == self.tenant && task.revision > seen)
+            .any(|task| task.definition.heading().is_ok_and(|heading| names.contains(heading.name)))
+    }
+
+    /// Whether the task of a change is no longer as it was seen.
+    fn is_stale(&self, change: &TaskChange) -> bool {
+        match change {
+            TaskChange::Create(_) => false,
+            TaskChange::Update { task, version, .. } | TaskChange::Delete { task, version } => {
+                self.replica.task(self.tenant, *task).is_none_or(|present| present.version != *version)
+            }
+        }
+    }
+
+    /// Refuses the first new task beyond the quota. Those that are deleted make room, though they go last.
+    fn has_room_for(&self, items: &[Item]) -> Result<(), Rejection> {
+        let freed = items.iter().filter(|(_, change)| matches!(change, TaskChange::Delete { .. })).count();
+        let new = items.iter().filter(|(_, change)| matches!(change, TaskChange::Create(_)));
+        for (before, (pointer, _)) in new.skip(freed).enumerate() {
+            self.may_have_tasks(self.tenant, before + 1).map_err(|cause| refused(pointer, cause))?;
+        }
+        Ok(())
+    }
+
+    fn make_each(&mut self, items: &[Item]) -> Result<Changed, Rejection> {
+        let mut changed = Changed::default();
+        for (pointer, change) in items {
+            self.make(change, &mut changed).map_err(|cause| refused(pointer, cause))?;
+        }
+        Ok(changed)
+    }
+
+    fn make(&mut self, change: &TaskChange, changed: &mut Changed) -> Result<(), Rejection> {
+        match change {
+            TaskChange::Create(new) => {
+                task_rules::is_ever_due(new, self.at)?;
+                self.may_have(self.tenant, new.task, &new.rules)?;
+                let (tenant, owner) = (self.tenant, self.owner());
+                changed.created.push(self.create_promised(tenant, &owner, new)?);
+            }
+            TaskChange::Update { task, rules, definition, next, paused, .. } => {
+                self.update(*task, None, (rules, definition, *next))?;
+                self.bring_into_state(*task, *paused);
+                changed.updated.push(*task);
+            }
+            TaskChange::Delete { task, .. } => {
+                self.delete(*task, None)?;
+                changed.deleted.push(*task);
+            }
+        }
+        Ok(())
+    }
+
+    /// Pauses or resumes a task that has just got its definition, as one may be paused from its creation. A finished one stays so.
+    fn bring_into_state(&mut self, task: TaskId, paused: Option<bool>) {
+        let Ok(present) = self.own_task(task) else { return };
+        let slot = present.slot;
+        let event = match (paused, present.phase()) {
+            (Some(true), Phase::Active) => {
+                Event::TaskPaused { slot, task, cause: PauseCause::Requested, terms: PauseTerms::NONE }
+            }
+            (Some(false), Phase::Paused) => Event::TaskResumed { slot, task },
+            _ => return,
+        };
+        self.record(self.tenant, event);
+    }
+}
+
+/// Says which change is refused. What is overdue is no refusal of any: the proposer settles it and asks again.
+fn refused(pointer: &Arc<str>, cause: Rejection) -> Rejection {
+    match cause {
+        Rejection::Overdue { .. } => cause,
+        cause => Rejection::ChangeRefused { pointer: pointer.clone(), cause: Box::new(cause), since: Since },
+    }
+}

@@ -1,0 +1,126 @@
+//! Changes of several tasks in one command: all are made, or none.
+
+use super::chains::{after, by_hand};
+use super::*;
+use crate::codec::{self, Since};
+use crate::command::{Idempotency, TaskChange, TaskChanges};
+use crate::quota::{Quota, QuotaRequest};
+use crate::task::state::Phase;
+use crate::task::trigger::AfterCondition::AllDone;
+
+fn world(most: Option<u32>) -> World {
+    let mut world = World::with_worker(8);
+    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
+    let quota = Quota { tasks: most, ..Quota::default() };
+    world.client(Request::Quota(QuotaRequest { tenant: "acme".into(), quota, since: Since })).expect("put");
+    world
+}
+
+fn create(id: u128) -> TaskChange {
+    TaskChange::Create(new_task(id, &Definition { name: format!("task {id}"), ..by_hand() }, None))
+}
+
+fn update(id: u128, definition: &Definition, paused: Option<bool>) -> TaskChange {
+    let NewTask { task, rules, definition, next, .. } = new_task(id, definition, None);
+    TaskChange::Update { task, version: 1, rules, definition, next, paused }
+}
+
+fn delete(id: u128) -> TaskChange {
+    TaskChange::Delete { task: TaskId(id), version: 1 }
+}
+
+fn request(seen: u64, changes: Vec<TaskChange>) -> Request {
+    let items = changes.into_iter().enumerate().map(|(place, change)| (format!("/{place}").into(), change));
+    Request::ChangeTasks(TaskChanges { items: items.collect(), seen, since: Since })
+}
+
+/// Makes changes, and demands that the state is still the fold of its records.
+#[track_caller]
+fn change(world: &mut World, changes: Vec<TaskChange>) -> Result<Accepted, Rejection> {
+    let request = request(world.replica.revisions(), changes);
+    let outcome = world.client(request);
+    let mut folded = Replica::default();
+    world.records.iter().for_each(|record| folded.evolve(record));
+    assert_eq!(folded.state_hash(), world.replica.state_hash());
+    outcome
+}
+
+#[track_caller]
+fn refusal(outcome: Result<Accepted, Rejection>) -> (String, Rejection) {
+    match outcome {
+        Err(Rejection::ChangeRefused { pointer, cause, .. }) => (pointer.to_string(), *cause),
+        other => panic!("a change is refused: {other:?}"),
+    }
+}
+
+#[test]
+fn all_changes_are_made_by_one_command() {
+    let mut world = world(None);
+    let kept = world.create(1, &by_hand(), None);
+    world.create(2, &by_hand(), None);
+    change(&mut world, vec![create(3), update(1, &after(&[3], AllDone), Some(true)), delete(2)])
+        .expect("made");
+    assert_eq!(world.names(), ["TaskCreated", "TaskUpdated", "TaskPaused", "TaskDeleted"]);
+    assert_eq!(world.task(kept).phase(), Phase::Paused);
+}
+
+#[test]
+fn a_refusal_takes_back_the_changes_before_it() {
+    let mut world = world(None);
+    world.create(1, &by_hand(), None);
+    world.create(2, &after(&[1], AllDone), None);
+    let running = world.create(4, &by_hand(), None);
+    world.client(Request::RunTask { task: running }).expect("it runs");
+    let ring = vec![create(3), delete(4), update(1, &after(&[3, 2], AllDone), None)];
+    let (pointer, cause) = refusal(change(&mut world, ring));
+    assert!(pointer == "/2" && matches!(cause, Rejection::ChainCycle { .. }), "{pointer}: {cause}");
+    assert_eq!((world.names(), world.replica.tasks().len()), (vec![], 3));
+    assert_eq!(world.only_open().cancelling, None);
+}
+
+#[test]
+fn the_quota_holds_for_what_there_is_in_the_end() {
+    let mut world = world(Some(2));
+    world.create(1, &by_hand(), None);
+    let (pointer, cause) = refusal(change(&mut world, vec![create(2), create(3), create(4)]));
+    assert!(pointer == "/1" && matches!(cause, Rejection::QuotaReached { .. }), "{pointer}: {cause}");
+    assert_eq!(world.replica.tasks().len(), 1);
+    change(&mut world, vec![create(2), create(3), delete(1)]).expect("the deleted one makes room");
+}
+
+#[test]
+fn whoever_was_overtaken_looks_again_under_the_same_key() {
+    let mut world = world(None);
+    let seen = world.replica.revisions();
+    change(&mut world, vec![create(1)]).expect("made");
+    let mut keyed = |changes| {
+        let mut command = world.client_command("acme", request(seen, changes));
+        if let Origin::Client(client) = &mut command.origin {
+            client.idempotency = Some(Idempotency { key: "deploy".into(), digest: [1; 32] });
+        }
+        world.apply(&command).outcome
+    };
+    let namesake = new_task(2, &Definition { name: "task 1".into(), ..by_hand() }, None);
+    let stale = TaskChange::Delete { task: TaskId(1), version: 7 };
+    for overtaken in [TaskChange::Create(namesake), stale, delete(9)] {
+        assert_eq!(keyed(vec![create(3), overtaken]), Err(Rejection::Overtaken { since: Since }));
+    }
+    assert!(keyed(vec![create(3), delete(1)]).is_ok());
+}
+
+#[test]
+fn what_is_overdue_is_settled_first() {
+    let mut world = world(None);
+    let task = world.create(1, &definition(), Some(1_000_000));
+    let changes = || vec![create(2), delete(1)];
+    assert_eq!(change(&mut world, changes()), Err(Rejection::Overdue { due: Timestamp(1_000_000) }));
+    world.fire(task, 1_000_000, Some(1_001_000));
+    change(&mut world, changes()).expect("made");
+}
+
+#[test]
+fn no_older_format_holds_the_command() {
+    let command = world(None).client_command("acme", request(0, vec![create(1), delete(2)]));
+    let bytes = command.encode();
+    assert_eq!((bytes[0], Command::decode(&bytes).map(|read| read.encode())), (14, Ok(bytes.clone())));
+}

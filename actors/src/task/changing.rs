@@ -1,0 +1,130 @@
+//! Carries out changes of several tasks of which all are made or none, or says what would come of them.
+//!
+//! Absent on purpose: the tasks' actors. A change names the version that it saw, and the log refuses it if another came between.
+
+use std::sync::Arc;
+
+use escapement_domain::answer::{Answer, Rejection};
+use escapement_domain::codec::Since;
+use escapement_domain::command::{Client, Command, Origin, Request, TaskChange, TaskChanges};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::limits::FIRES_PER_COMMAND_MAX;
+use escapement_domain::replica::Replica;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::{Stamp, Timestamp};
+use futures::future::{join, join_all};
+
+use super::drafting::{Moments, Present, new_task, replacement, unschedulable};
+use super::proposing::{Proposer, overdue};
+use crate::intent::{SubmitError, Wish, Wishes};
+use crate::machine::Machine;
+
+/// How often the changes are asked again because something became due meanwhile.
+const ROUNDS: usize = 16;
+
+pub(super) async fn carry(
+    proposer: &Proposer,
+    client: Client,
+    wishes: Wishes,
+) -> Result<Answer, SubmitError> {
+    if let Some(answer) = proposer.recall(&client) {
+        return Ok(answer);
+    }
+    if proposer.machine().read(Replica::revisions) < wishes.seen {
+        // This node has not applied yet what another leader acknowledged.
+        proposer.catch_up().await?;
+    }
+    for _ in 0..ROUNDS {
+        let stamp = proposer.stamp()?;
+        let (settling, present) =
+            proposer.machine().read(|replica| look(replica, &client, &wishes, stamp.at));
+        let request = request(&client, &wishes, &present, stamp.at)?;
+        // Under one stamp and without waiting between them: among many tasks the next one would be due by then.
+        let settled = settling.into_iter().map(|due| proposer.propose_at(stamp, Origin::Scheduler, due));
+        let changed = proposer.propose_at(stamp, Origin::Client(client.clone()), request);
+        // What could not be settled is still overdue, and the answer says so.
+        let (_, answer) = join(join_all(settled), changed).await;
+        let answer = answer?;
+        if !matches!(answer.outcome, Err(Rejection::Overdue { .. })) {
+            return Ok(answer);
+        }
+    }
+    Err(SubmitError::Busy)
+}
+
+/// The answer that changes would get now, from a copy of this node's state.
+///
+/// # Errors
+/// [`SubmitError::Unschedulable`], as from the leader.
+pub fn rehearse(machine: &Machine, client: &Client, wishes: &Wishes) -> Result<Answer, SubmitError> {
+    let (index, mut replica) = machine.read(|replica| (machine.applied() + 1, replica.clone()));
+    let logged = replica.log_time();
+    let stamp = Stamp { at: client.issued_at.max(logged.at), ahead_ms: 0, corrections: logged.corrections };
+    for _ in 0..ROUNDS {
+        let (settling, present) = look(&replica, client, wishes, stamp.at);
+        if settling.is_empty() {
+            let request = request(client, wishes, &present, stamp.at)?;
+            let command = Command { stamp, origin: Origin::Client(client.clone()), request };
+            return Ok(replica.apply(index, &command, &mut Vec::new()));
+        }
+        for request in settling {
+            replica.apply(index, &Command { stamp, origin: Origin::Scheduler, request }, &mut Vec::new());
+        }
+    }
+    Err(SubmitError::Busy)
+}
+
+/// What settles all that is overdue of the tasks, and what the state knows of each.
+fn look(
+    replica: &Replica,
+    client: &Client,
+    wishes: &Wishes,
+    at: Timestamp,
+) -> (Vec<Request>, Vec<Option<Present>>) {
+    let tenant = replica.tenant_number(&client.tenant);
+    let find = |task: TaskId| replica.task(tenant?, task);
+    let tasks: Vec<Option<&Task>> = wishes.items.iter().map(|(_, wish)| find(wish.task())).collect();
+    let (mut settling, mut due) = (Vec::new(), Vec::new());
+    for request in tasks.iter().flatten().filter_map(|task| overdue(task, replica, at)) {
+        match request {
+            Request::Fire(items) => due.extend(items),
+            moved => settling.push(moved),
+        }
+    }
+    settling.extend(due.chunks(FIRES_PER_COMMAND_MAX).map(|items| Request::Fire(items.to_vec())));
+    let present = |task: &Task| Present { created_at: task.created_at, timing: task.rules.timing };
+    (settling, tasks.into_iter().map(|task| task.map(present)).collect())
+}
+
+fn request(
+    client: &Client,
+    wishes: &Wishes,
+    present: &[Option<Present>],
+    at: Timestamp,
+) -> Result<Request, SubmitError> {
+    let moments = Moments { issued_at: client.issued_at, at };
+    let mut items = Vec::with_capacity(present.len());
+    for ((pointer, wish), present) in wishes.items.iter().zip(present) {
+        let change = change(wish, *present, moments).map_err(|error| below(pointer, error))?;
+        items.push((Arc::clone(pointer), change));
+    }
+    Ok(Request::ChangeTasks(TaskChanges { items, seen: wishes.seen, since: Since }))
+}
+
+fn change(wish: &Wish, present: Option<Present>, moments: Moments) -> Result<TaskChange, SubmitError> {
+    Ok(match wish {
+        Wish::Create(draft) => TaskChange::Create(new_task((**draft).clone(), moments)?),
+        Wish::Update { task, version, definition, paused } => {
+            let (rules, definition, next) = replacement(*task, definition, present, moments)?;
+            TaskChange::Update { task: *task, version: *version, rules, definition, next, paused: *paused }
+        }
+        Wish::Delete { task, version } => TaskChange::Delete { task: *task, version: *version },
+    })
+}
+
+fn below(place: &str, error: SubmitError) -> SubmitError {
+    match error {
+        SubmitError::Unschedulable { pointer, detail } => unschedulable(format!("{place}{pointer}"), detail),
+        other => other,
+    }
+}

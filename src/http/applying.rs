@@ -1,0 +1,37 @@
+//! Changes of several tasks in one step.
+
+use actix_web::HttpResponse;
+
+use super::dto::applying::{TaskChanges, TaskChangesResult};
+use super::problem::Problem;
+use super::request::{Call, Content};
+use super::tasks::Answer;
+use crate::service::Unchanged;
+
+/// Creates or replaces tasks by their names and deletes others, in one step: all or nothing. What is already so is left alone. Replacing
+/// or deleting a task takes the permission to change it.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/apply", operation_id = "apply_tasks", tag = "tasks",
+    params(
+        ("dry_run" = Option<bool>, Query, description = "`true`: answer what would be done, and do nothing"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Names the request for an hour"),
+    ),
+    request_body = TaskChanges,
+    responses(
+        (status = 200, description = "All is done", body = TaskChangesResult),
+        (status = 409, description = "Others run after a task that is to be deleted; or, with the code `unprepared`, not every node knows this call"),
+        (status = 422, description = "`errors` names what is refused; `limit_reached` without `errors`: the changes are too many or too large for one step"),
+    )
+)]
+pub(super) async fn apply(call: Call, body: Content) -> Answer {
+    let mut parameters = call.parameters()?;
+    let is_dry = parameters.flag("dry_run");
+    parameters.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    match call.service.apply_tasks(&caller, node, is_dry).await {
+        Ok(applied) => Ok(HttpResponse::Ok().json(TaskChangesResult::from(applied))),
+        Err(Unchanged { pointer: Some(pointer), error }) => Err(Problem::from(error).about(&pointer)),
+        Err(Unchanged { pointer: None, error }) => Err(error.into()),
+    }
+}

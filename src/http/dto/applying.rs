@@ -1,0 +1,45 @@
+//! Changes of several tasks in one step, as they are sent and answered.
+
+use escapement_domain::identifier::TaskId;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::service::AppliedTasks;
+use crate::task_document::TaskDefinition;
+
+/// How tasks are to be. At most 512 of them may differ from what there is, with 240 KiB of definitions together.
+#[derive(Debug, Serialize, ToSchema)]
+#[allow(dead_code, reason = "the shape of a schema")]
+pub(in crate::http) struct TaskChanges {
+    /// Tasks to create or replace by their names, in any order. They may run after each other.
+    #[serde(default)]
+    tasks: Vec<TaskDefinition>,
+    /// The ids of tasks to delete; one that is not there is passed over.
+    #[serde(default)]
+    delete: Vec<String>,
+}
+
+/// What was done, or would be in a dry run.
+#[derive(Debug, Serialize, ToSchema)]
+pub(in crate::http) struct TaskChangesResult {
+    /// The ids of the new tasks; those of a dry run are never used.
+    created: Vec<String>,
+    /// The ids of the tasks that were replaced.
+    changed: Vec<String>,
+    /// The ids of the tasks that were deleted.
+    deleted: Vec<String>,
+    /// What was taken, and is probably not what was meant.
+    warnings: Vec<String>,
+}
+
+impl From<AppliedTasks> for TaskChangesResult {
+    fn from(AppliedTasks { changed, warnings }: AppliedTasks) -> Self {
+        let ids = |tasks: &[TaskId]| tasks.iter().map(ToString::to_string).collect::<Vec<_>>();
+        Self {
+            created: ids(&changed.created),
+            changed: ids(&changed.updated),
+            deleted: ids(&changed.deleted),
+            warnings,
+        }
+    }
+}
