@@ -70,7 +70,7 @@ those with two; if there is any, or a fire came early, or a process is left over
 Without --address it starts its nodes by itself, in a temporary directory that is removed at the end; with --data the \
 directory is kept. ESCAPEMENT_ADDRESS does not count here: load goes to a cluster only when its address is typed.";
 
-/// Put load on nodes and measure them
+/// Generate load on nodes and measure their performance
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub struct BenchCommand {
@@ -80,19 +80,19 @@ pub struct BenchCommand {
     /// How many nodes to start
     #[arg(long, default_value = "1", value_parser = parse_nodes)]
     nodes: u64,
-    /// How many tasks to create [fires, memory, restart, running, programs]
+    /// Number of tasks to create [fires, memory, restart, running, programs]
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
     tasks: u64,
-    /// How many connections to create tasks over, or to wait on [creates, idle]
+    /// Number of connections that create tasks or wait for work [creates, idle]
     #[arg(long, default_value = "64", value_parser = clap::value_parser!(u64).range(1..=CLIENTS_MAX))]
     clients: u64,
-    /// How many fires a second [lateness, storage]
+    /// Fires per second [lateness, storage]
     #[arg(long, default_value = "1000", value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     rate: u64,
-    /// For how long [creates, lateness, idle, storage]
+    /// Duration of the run [creates, lateness, idle, storage]
     #[arg(long, default_value = "10", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
-    /// How often to kill the leader [failover]
+    /// Number of times to kill the leader [failover]
     #[arg(long, default_value = "20", value_parser = clap::value_parser!(u64).range(1..=KILLS_MAX))]
     kills: u64,
     /// Where the nodes keep their data [default: a temporary directory]
@@ -103,25 +103,25 @@ pub struct BenchCommand {
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Bench {
-    /// Tasks due at one instant: from it to the last committed fire
+    /// Time to commit the fires of many tasks that are due at the same instant
     Fires,
-    /// Single creates over many connections
+    /// Throughput of single create requests over many connections
     Creates,
-    /// How late fires are under a steady rate
+    /// Lateness of fires at a steady rate
     Lateness,
     /// Resident memory with many tasks
     Memory,
-    /// From kill -9 to readiness and the first answer
+    /// Time from kill -9 to readiness and the first response
     Restart,
-    /// From kill -9 of the leader to the next fire
+    /// Time from kill -9 of the leader to the next fire
     Failover,
-    /// Attempts at once, each a call that takes ten seconds, and the memory they take
+    /// Concurrent HTTP attempts of ten seconds each, and their memory use
     Running,
-    /// Programs at once that take twenty seconds, the memory the node takes, and what is left of them
+    /// Concurrent programs of twenty seconds each, the node's memory use, and leftover processes
     Programs,
-    /// Workers outside that wait for an empty queue, and what they cost
+    /// Cost of external workers that poll an empty queue
     Idle,
-    /// Bytes on disk for each execution under a steady rate, by kind
+    /// Disk usage per execution at a steady rate, by kind of data
     Storage,
 }
 

@@ -9,6 +9,7 @@ use escapement_domain::words::Words as _;
 use serde_json::{Map, Value, json};
 
 use super::client::{Client, Request};
+use super::completion::task_names;
 use super::document::read_json;
 use super::failure::Failure;
 use super::listing::ListOptions;
@@ -42,7 +43,7 @@ Examples:
 /// Commands on alert rules.
 #[derive(Debug, Subcommand)]
 pub(super) enum AlertCommand {
-    /// Warn of a figure from now on, or of another one
+    /// Create or replace an alert rule
     #[command(after_long_help = PUT_EXAMPLES)]
     Put {
         #[command(flatten)]
@@ -50,20 +51,20 @@ pub(super) enum AlertCommand {
         #[command(flatten)]
         rule: Box<RuleOptions>,
     },
-    /// List alert rules, and what is not as it should be
+    /// List alert rules and the alerts that are firing
     List(ListOptions),
-    /// Say when a rule would have warned; nobody is warned
+    /// Show when a rule would have fired, without notifying anyone
     #[command(after_long_help = TEST_EXAMPLES)]
     Test {
         #[command(flatten)]
         alert: AlertName,
         #[command(flatten)]
         rule: Box<RuleOptions>,
-        /// From this instant on [default: 7 days ago]
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+        /// Start of the time range [default: 7 days ago]
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
         from: Option<Timestamp>,
-        /// Up to this one [default: now]
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+        /// End of the time range [default: now]
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
         to: Option<Timestamp>,
     },
     /// Delete an alert rule
@@ -84,28 +85,28 @@ pub(super) struct RuleOptions {
     /// The rule in JSON; - for standard input
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["figure", "limit", "spreads", "over", "at_least", "task", "label", "queue"])]
     file: Option<PathBuf>,
-    /// What to look at
+    /// The metric to watch
     #[arg(long, value_parser = figures())]
     figure: Option<String>,
-    /// Warn beyond this: 0.2 for a rate, 5m for a time, a number for a length, bytes for disks
+    /// Threshold: 0.2 for a rate, 5m for a duration, a number for a queue length, bytes for disks
     #[arg(long, value_name = "VALUE", requires = "figure")]
     limit: Option<String>,
-    /// Warn from so many times the usual spread on [default: 5]
+    /// Anomaly threshold, as a multiple of the usual spread [default: 5]
     #[arg(long, value_name = "N", requires = "figure", conflicts_with = "limit")]
     spreads: Option<u32>,
-    /// The while that is looked at [default: 1h]
+    /// The time window to evaluate [default: 1h]
     #[arg(long, value_name = "DURATION", requires = "figure")]
     over: Option<String>,
-    /// Say nothing of fewer executions [default: 10]
+    /// Minimum number of executions in the window [default: 10]
     #[arg(long, value_name = "N", requires = "figure")]
     at_least: Option<u32>,
-    /// Only of the task with this name
-    #[arg(long, value_name = "NAME", requires = "figure")]
+    /// Only the task with this name
+    #[arg(long, value_name = "NAME", requires = "figure", add = task_names())]
     task: Vec<String>,
-    /// Only of tasks with this label, such as team=qa
+    /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, requires = "figure")]
     label: Vec<(String, String)>,
-    /// Only of what waits in this queue of your own workers
+    /// Only executions waiting in this worker queue
     #[arg(long, value_name = "QUEUE", requires = "figure")]
     queue: Option<String>,
 }

@@ -10,6 +10,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
+use super::completion::task_names;
 use super::connection::{ConnectionOptions, Output};
 use super::events::Events;
 use super::failure::Failure;
@@ -20,7 +21,8 @@ use super::progress::Progress;
 use super::proof::{check_proof, prove, read_checkpoint, read_document, sign};
 use super::screen::{Screen, note};
 use super::table::{Narrow, Sheet, Table};
-use super::{ask, parse_instant, parse_task};
+use super::task_ref::TaskRef;
+use super::{ask, parse_instant};
 use crate::audit::fires::Range;
 use crate::audit::{self, Archive, AuditError, Checkpoint, ReplayUntil, Verified};
 use crate::store::ArchivePlace;
@@ -99,35 +101,35 @@ pub(super) enum AuditCommand {
     /// Check that no event was changed, removed or added
     #[command(after_long_help = VERIFY_EXAMPLES)]
     Verify {
-        /// Only this tenant's; from a node, another than one's own takes the role cluster-admin
+        /// Only this tenant; on a running node, other tenants require the cluster-admin role
         #[arg(long)]
         tenant: Option<String>,
-        /// What `audit checkpoint` printed, or an earlier verification with --output json: the chains must still have it
+        /// Also verify against this output of `audit checkpoint` or of `audit verify --output json`
         #[arg(long, value_name = "FILE")]
         checkpoint: Option<PathBuf>,
-        /// Check this proof of a single event instead; with --checkpoint, it must rest on that one
+        /// Verify this proof of a single event instead; with --checkpoint, it must be based on that checkpoint
         #[arg(long, value_name = "FILE", conflicts_with_all = ["tenant", "data"])]
         proof: Option<PathBuf>,
         #[command(flatten)]
         source: Source,
     },
-    /// Print where the chains end, signed by the cluster, to be kept where no node can write
+    /// Print a signed checkpoint of the hash chains, to be stored outside the cluster
     #[command(after_long_help = CHECKPOINT_EXAMPLES)]
     Checkpoint {
-        /// Only this tenant's; another than one's own takes the role cluster-admin
+        /// Only this tenant; other tenants require the cluster-admin role
         #[arg(long)]
         tenant: Option<String>,
     },
-    /// Print a proof of one event, for somebody who sees no other one
+    /// Print a proof of one event that can be verified without the other events
     #[command(after_long_help = PROVE_EXAMPLES)]
     Prove {
         /// The event's `seq`
         #[arg(value_name = "SEQ", value_parser = clap::value_parser!(u64).range(1..))]
         sequence: u64,
-        /// Whose it is; another tenant than one's own takes the role cluster-admin
+        /// The event's tenant; other tenants require the cluster-admin role
         #[arg(long)]
         tenant: Option<String>,
-        /// What `audit checkpoint` printed after the event; a new one is made if it is left out
+        /// A checkpoint taken after the event [default: a new checkpoint]
         #[arg(long, value_name = "FILE")]
         checkpoint: Option<PathBuf>,
         #[command(flatten)]
@@ -136,19 +138,19 @@ pub(super) enum AuditCommand {
     /// Rebuild the state from the events
     #[command(after_long_help = REPLAY_EXAMPLES)]
     Replay {
-        /// Only up to this sequence, or to this instant
-        #[arg(long, value_name = "SEQ|TIME", value_parser = parse_until)]
+        /// Stop at this sequence number or time
+        #[arg(long, value_name = "SEQ|TIME", value_parser = parse_until, allow_hyphen_values = true)]
         until: Option<ReplayUntil>,
-        /// The tenant whose events that sequence counts
+        /// The tenant that the sequence number refers to
         #[arg(long)]
         tenant: Option<String>,
-        /// Print this task's events, and its state as it then was
-        #[arg(long, value_name = "ID", value_parser = parse_task)]
-        task: Option<TaskId>,
+        /// Print this task's events and its state at that point
+        #[arg(long, value_name = "TASK", add = task_names())]
+        task: Option<TaskRef>,
         #[command(flatten)]
         source: Source,
     },
-    /// Account for every instant that tasks should have fired; exit status 1 if any was missed
+    /// Account for every scheduled fire in a time range; exit status 1 if any was missed
     #[command(after_long_help = FIRES_EXAMPLES)]
     Fires(FiresOptions),
 }
@@ -156,16 +158,16 @@ pub(super) enum AuditCommand {
 /// Which instants to account for.
 #[derive(Debug, Args)]
 pub(super) struct FiresOptions {
-    /// From this instant on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Start of the time range
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Timestamp,
-    /// Before this instant
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// End of the time range (exclusive)
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Timestamp,
-    /// Only this task's
-    #[arg(long, value_name = "ID", value_parser = parse_task)]
-    task: Option<TaskId>,
-    /// Only this tenant's; from a node, another than one's own takes the role cluster-admin
+    /// Only this task
+    #[arg(long, value_name = "TASK", add = task_names())]
+    task: Option<TaskRef>,
+    /// Only this tenant; on a running node, other tenants require the cluster-admin role
     #[arg(long)]
     tenant: Option<String>,
     #[command(flatten)]
@@ -175,19 +177,19 @@ pub(super) struct FiresOptions {
 /// What to export.
 #[derive(Debug, Args)]
 pub(super) struct ExportOptions {
-    /// One JSON object a line, or comma-separated values with a header
+    /// JSON Lines, or CSV with a header
     #[arg(long, value_enum)]
     format: Format,
-    /// Only from this instant on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Only before this instant
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
     /// Only this task's events
-    #[arg(long, value_name = "ID", value_parser = parse_task)]
-    task: Option<TaskId>,
-    /// Only this tenant's; from a node, another than one's own takes the role cluster-admin
+    #[arg(long, value_name = "TASK", add = task_names())]
+    task: Option<TaskRef>,
+    /// Only this tenant; on a running node, other tenants require the cluster-admin role
     #[arg(long)]
     tenant: Option<String>,
     #[command(flatten)]
@@ -201,10 +203,10 @@ fn parse_archive(text: &str) -> Result<ArchivePlace, Infallible> {
 /// Where the events are.
 #[derive(Debug, Args)]
 pub(super) struct Source {
-    /// Read a stopped node's data directory, or a copy of it, rather than asking a node
+    /// Read a stopped node's data directory, or a copy of it, instead of asking a node
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where the stopped node archived older events: `storage.archive`, with its part, such as `/mnt/archive/node-1`
+    /// The stopped node's event archive: `storage.archive` plus the node's subdirectory, such as `/mnt/archive/node-1`
     #[arg(long, value_name = "PLACE", requires = "data", value_parser = parse_archive)]
     archive: Option<ArchivePlace>,
     #[command(flatten)]
@@ -221,7 +223,7 @@ pub(super) enum Format {
 pub(super) fn parse_until(text: &str) -> Result<ReplayUntil, String> {
     match text.parse() {
         Ok(sequence) => Ok(ReplayUntil::Sequence(sequence)),
-        Err(_) => Timestamp::parse(text)
+        Err(_) => parse_instant(text)
             .map(ReplayUntil::Instant)
             .map_err(|error| format!("neither a sequence nor an instant: {error}")),
     }
@@ -280,6 +282,7 @@ impl AuditCommand {
             }
             Self::Fires(options) => options.run(connection, screen),
             Self::Replay { until, tenant, task, source } => {
+                let task = source.task_id(task, connection)?;
                 let options = audit::ReplayOptions { until, tenant, task };
                 replay(&source.archive(connection, Wanted::State)?, &options, screen)
             }
@@ -290,6 +293,7 @@ impl AuditCommand {
 impl ExportOptions {
     fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Self { format, from, to, task, tenant, source } = self;
+        let task = source.task_id(task, connection)?;
         match source.stopped()? {
             Some(node) => {
                 let options = audit::ExportOptions { format: format.into(), from, to, tenant, task };
@@ -315,7 +319,7 @@ impl FiresOptions {
         if to <= from {
             return Err(Failure::Usage("--to is an instant after --from".into()));
         }
-        let range = Range { from, to };
+        let (range, task) = (Range { from, to }, source.task_id(task, connection)?);
         let account = match source.stopped()? {
             Some(node) => Account::archived(&node, audit::fires::FiresOptions { range, tenant, task })?,
             None => ask(connection, async |client| Account::fetch(&client, range, tenant, task).await)?,
@@ -325,6 +329,20 @@ impl FiresOptions {
 }
 
 impl Source {
+    /// The task that is meant. Only a running node can look a name up.
+    fn task_id(
+        &self,
+        task: Option<TaskRef>,
+        connection: &ConnectionOptions,
+    ) -> Result<Option<TaskId>, Failure> {
+        let Some(task) = task else { return Ok(None) };
+        match (task.to_string().parse(), &self.data) {
+            (Ok(id), _) => Ok(Some(id)),
+            (Err(_), Some(_)) => Err(Failure::Usage("with --data, --task takes the task's whole id".into())),
+            (Err(_), None) => ask(connection, async |client| task.find(&client).await).map(Some),
+        }
+    }
+
     /// The events of a directory, or what is wanted of a running node.
     fn archive(&self, connection: &ConnectionOptions, wanted: Wanted<'_>) -> Result<Archive, Failure> {
         match self.stopped()? {
@@ -449,8 +467,6 @@ mod tests {
     fn a_replay_ends_at_a_sequence_or_an_instant() {
         assert_eq!(parse_until("4711"), Ok(ReplayUntil::Sequence(4_711)));
         assert_eq!(parse_until("1970-01-01T00:00:01Z"), Ok(ReplayUntil::Instant(Timestamp(1_000))));
-        assert!(
-            parse_until("yesterday").expect_err("neither").starts_with("neither a sequence nor an instant")
-        );
+        assert!(parse_until("soon").expect_err("neither").starts_with("neither a sequence nor an instant"));
     }
 }

@@ -45,13 +45,13 @@ What is left is not run, and what runs of it is cancelled.";
 /// Commands on backfills.
 #[derive(Debug, Subcommand)]
 pub(super) enum BackfillCommand {
-    /// Run every occurrence of a range of the past
+    /// Run every occurrence in a past time range
     #[command(after_long_help = BACKFILL_EXAMPLES)]
     Backfill(BackfillOptions),
-    /// List the backfills of a task that have not ended
+    /// List a task's unfinished backfills
     #[command(after_long_help = BACKFILLS_EXAMPLES)]
     Backfills(TaskName),
-    /// Stop a backfill
+    /// Cancel a backfill
     #[command(after_long_help = CANCEL_EXAMPLES)]
     CancelBackfill {
         #[command(flatten)]
@@ -67,16 +67,16 @@ pub(super) enum BackfillCommand {
 pub(super) struct BackfillOptions {
     #[command(flatten)]
     task: TaskName,
-    /// The range begins with this instant
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Start of the time range
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Timestamp,
-    /// And ends with this one, which is past
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// End of the time range, which must be in the past
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Timestamp,
-    /// How many run at once, up to 100
+    /// Number of concurrent executions, up to 100
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100))]
     concurrency: u32,
-    /// Show how far it is until it has ended
+    /// Show progress until the backfill ends
     #[arg(short, long)]
     follow: bool,
 }

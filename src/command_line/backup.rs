@@ -45,19 +45,19 @@ each tenant's events against the state. The exit status is 1 if something is not
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
-    /// Write a backup of the running cluster into a new file
+    /// Write a backup of the running cluster to a new file
     #[command(after_long_help = CREATE_EXAMPLES)]
     Create {
         /// The file, which must not exist
         file: PathBuf,
     },
-    /// Make the data directory from which a new cluster begins
+    /// Restore a backup into the data directory of a new cluster
     #[command(after_long_help = restore::EXAMPLES)]
     Restore(RestoreCommand),
-    /// Check that a backup is whole and sound
+    /// Check that a backup is complete and intact
     #[command(after_long_help = VERIFY_EXAMPLES)]
     Verify {
-        /// The file
+        /// The backup file
         file: PathBuf,
         #[command(flatten)]
         master_key: MasterKeyOptions,

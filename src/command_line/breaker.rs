@@ -30,14 +30,14 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = BREAKER_EXAMPLES)]
 pub(super) enum BreakerCommand {
-    /// List the targets that failed once or were set by hand
+    /// List the circuit breakers of targets that have failed or were set manually
     List(ListOptions),
-    /// Show the breaker of a target
+    /// Show a target's circuit breaker
     Show(Target),
-    /// Call a target no more
+    /// Open a circuit breaker: stop calling its target
     #[command(after_long_help = BREAKER_EXAMPLES)]
     Open(Target),
-    /// Call a target again
+    /// Close a circuit breaker: resume calling its target
     #[command(after_long_help = BREAKER_EXAMPLES)]
     Close(Target),
 }
@@ -46,12 +46,12 @@ pub(super) enum BreakerCommand {
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = QUEUE_EXAMPLES)]
 pub(super) enum QueueCommand {
-    /// List the queues in which something waits or runs, and those that are paused
+    /// List queues that are in use or paused
     List(ListOptions),
-    /// Grant nothing more of a queue
+    /// Pause a queue: stop handing out its executions
     #[command(after_long_help = QUEUE_EXAMPLES)]
     Pause(QueueName),
-    /// Grant what waits in a queue again
+    /// Resume a paused queue
     Resume(QueueName),
 }
 

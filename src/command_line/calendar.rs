@@ -45,7 +45,7 @@ Examples:
 /// Commands on calendars.
 #[derive(Debug, Subcommand)]
 pub(super) enum CalendarCommand {
-    /// Make a calendar, or put another in its place
+    /// Create or replace a calendar
     #[command(after_long_help = PUT_EXAMPLES)]
     Put {
         #[command(flatten)]
@@ -60,7 +60,7 @@ pub(super) enum CalendarCommand {
     /// Show a calendar
     #[command(after_long_help = SHOW_EXAMPLES)]
     Show(CalendarName),
-    /// Delete a calendar that no task names
+    /// Delete a calendar that no task uses
     #[command(after_long_help = DELETE_EXAMPLES)]
     Delete(CalendarName),
 }

@@ -27,11 +27,11 @@ Makes `tls/ca.pem`, and for each node `tls/node-ID.pem` and `tls/node-ID.key`, b
 belong into it. Each node needs its own two files and ca.pem. What is there already is kept: for a node that is added to the file \
 later, run it again, where ca.key is. Keep ca.key somewhere else: whoever has it can make itself a node.";
 
-/// Make certificates for the nodes of a configuration
+/// Generate TLS certificates for the nodes in a configuration file
 #[derive(Debug, Args)]
 #[command(after_long_help = CERTIFICATES_EXAMPLES)]
 pub(super) struct CertificatesCommand {
-    /// The cluster's configuration
+    /// The cluster's configuration file
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }

@@ -16,7 +16,8 @@ use super::connection::{Connection, is_loopback};
 use super::event_stream::EventStream;
 use super::failure::{Failure, with_causes};
 use super::problem::Problem;
-use super::system;
+use super::standing::Obstacle;
+use super::system::{self, Stopwatch};
 use crate::keepalive::patient;
 use crate::security::certificates;
 
@@ -26,6 +27,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const REPETITIONS_MAX: u32 = 4;
 /// The longest wait that a node may ask for before a repetition.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+/// How long an answer may take before the node is asked how it stands.
+const MOMENT: Duration = Duration::from_millis(300);
+/// How long to wait before it is asked that again.
+const STANDING_PAUSE: Duration = Duration::from_millis(500);
+/// How long a majority must be missing before a request is given up: a busy node may be silent once.
+const MAJORITY_PATIENCE: Duration = Duration::from_secs(1);
 
 /// What is asked. Built by the functions that name a method, then completed.
 #[derive(Clone, Debug)]
@@ -153,6 +160,7 @@ pub(crate) struct Client {
     http: reqwest::Client,
     address: Url,
     only_reads: bool,
+    is_watchful: bool,
 }
 
 impl Client {
@@ -191,7 +199,18 @@ impl Client {
         let http = builder.build().map_err(|error| {
             Failure::stopped(format!("cannot start an HTTP client: {}", with_causes(&error)))
         })?;
-        Ok(Self { http, address: connection.address.clone(), only_reads: connection.only_reads })
+        Ok(Self {
+            http,
+            address: connection.address.clone(),
+            only_reads: connection.only_reads,
+            is_watchful: false,
+        })
+    }
+
+    /// Makes it give up a slow request as soon as the node's status shows that waiting is in vain. Not for measurements,
+    /// which the additional requests would disturb.
+    pub(super) fn watchful(self) -> Self {
+        Self { is_watchful: true, ..self }
     }
 
     /// Returns a client of another node of the same cluster, by the address that the cluster tells of it.
@@ -213,50 +232,71 @@ impl Client {
     /// # Errors
     /// [`Failure`], for whatever is not a success.
     pub(crate) async fn ask_for_bytes(&self, request: &Request) -> Result<Bytes, Failure> {
-        let mut repetitions = 0;
+        self.watched(request, self.ask_repeatedly(request)).await
+    }
+
+    async fn ask_repeatedly(&self, request: &Request) -> Result<Bytes, Failure> {
+        let (mut repetitions, mut open) = (0, None);
         loop {
-            let (status, wait, body) = self.send(request).await?;
+            let (status, wait, body) =
+                self.send(request).await.map_err(|error| open.take().unwrap_or(error))?;
             if status.is_success() {
                 return Ok(body);
             }
             let busy = status == StatusCode::SERVICE_UNAVAILABLE
                 && request.idempotent
                 && repetitions < REPETITIONS_MAX;
-            let refused = |body: &Bytes| Problem::read(status.as_u16(), &text(body));
+            let refused = Failure::Refused(Box::new(Problem::read(status.as_u16(), &text(&body))));
             let Some(wait) = wait.filter(|_| busy) else {
-                return Err(Failure::Refused(Box::new(refused(&body))));
+                // That a repetition did nothing says nothing of an earlier try whose outcome is unknown.
+                return Err(open.filter(|_| status.is_server_error()).unwrap_or(refused));
             };
-            if repetitions == 0
-                && refused(&body).code == "no_leader"
-                && let Some(reason) = self.lasting_reason().await
-            {
-                return Err(reason);
+            if request.method != Method::GET && refused.leaves_open() {
+                open = Some(refused);
             }
             tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
             repetitions += 1;
         }
     }
 
-    /// Says why there is no leader, if asking again is in vain: nodes do not answer without whom there can be none, or the node
-    /// that is asked does not belong to the cluster any more.
-    async fn lasting_reason(&self) -> Option<Failure> {
-        let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
-        let (_, _, body) = self.send(&status).await.ok()?;
-        let told: Value = serde_json::from_slice(&body).ok()?;
-        let members = told["nodes"].as_array().filter(|members| !members.is_empty())?;
-        if told["node"].is_u64() && members.iter().all(|member| member["id"] != told["node"]) {
-            let others: Vec<&str> = members.iter().filter_map(|member| member["api"].as_str()).collect();
-            let message = format!("node {} is no member of the cluster any more", told["node"]);
-            return Some(
-                Failure::stopped(message)
-                    .advise(format!("name another with --address: {}", others.join(", "))),
-            );
+    /// Waits for an answer, unless the node turns out to be unable to give one.
+    async fn watched<T>(
+        &self,
+        request: &Request,
+        answer: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        // The status needs no majority, and a node may be asked to remove itself.
+        let is_of_cluster = request.path.get(1).is_some_and(|part| part == "cluster");
+        if !self.is_watchful || is_of_cluster && matches!(request.method, Method::GET | Method::DELETE) {
+            return answer.await;
         }
-        let missing = told["warnings"][0].as_str().filter(|_| told["majority"] == false)?;
-        Some(
-            Failure::stopped(format!("there is no leader: {missing}"))
-                .advise("start those nodes, or see `escapement recover --help` if their disks are lost"),
-        )
+        tokio::select! {
+            biased;
+            answer = answer => answer,
+            obstacle = self.obstacle() => Err(obstacle.failure(request.method != Method::GET)),
+        }
+    }
+
+    /// Returns when waiting is in vain, and never otherwise.
+    async fn obstacle(&self) -> Obstacle {
+        let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
+        let mut missing_since: Option<Stopwatch> = None;
+        tokio::time::sleep(MOMENT).await;
+        loop {
+            let asked = Stopwatch::start();
+            let told = self.send(&status).await.ok();
+            let told = told.and_then(|(_, _, body)| serde_json::from_slice::<Value>(&body).ok());
+            match told.as_ref().and_then(Obstacle::of) {
+                Some(removed @ Obstacle::Removed { .. }) => return removed,
+                Some(missing) => {
+                    if missing_since.get_or_insert(asked).elapsed() >= MAJORITY_PATIENCE {
+                        return missing;
+                    }
+                }
+                None => missing_since = None,
+            }
+            tokio::time::sleep(STANDING_PAUSE).await;
+        }
     }
 
     /// Asks once; an answer that is not a success is an answer.
@@ -284,6 +324,10 @@ impl Client {
     /// # Errors
     /// [`Failure`], for whatever is not a success.
     pub(super) async fn begin(&self, request: &Request) -> Result<reqwest::Response, Failure> {
+        self.watched(request, self.receive_head(request)).await
+    }
+
+    async fn receive_head(&self, request: &Request) -> Result<reqwest::Response, Failure> {
         let opening = self.builder(request).send();
         let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
             let address = self.address.as_str().trim_end_matches('/').to_owned();
@@ -324,10 +368,11 @@ impl Client {
         if error.is_timeout() && !error.is_connect() {
             return Failure::NoAnswer { address, reason: "it took too long".into() };
         }
-        let mut reason = root_of(error);
+        let reason = root_of(error);
         // What a server answers that does not speak TLS is no message of it.
         if reason.contains("InvalidContentType") {
-            reason = format!("it does not speak TLS; try {}", address.replacen("https:", "http:", 1));
+            let advice = format!("use --address {}", address.replacen("https:", "http:", 1));
+            return Failure::stopped(format!("cannot reach {address}: it does not speak TLS")).advise(advice);
         }
         match error.is_connect() {
             true => Failure::Unreachable { address, reason },

@@ -84,3 +84,26 @@ fn a_segment_stays_one_segment() {
         Request::get(["api", "a/b?c", ".."]).query("task", Some("1 2")).query("status", None::<&str>);
     assert_eq!(request.url(&address).as_str(), "http://host/api/a%2Fb%3Fc?task=1+2");
 }
+
+#[tokio::test]
+async fn an_unknown_outcome_is_not_forgotten_when_a_repetition_does_nothing() {
+    const UNKNOWN: &str =
+        "HTTP/1.1 503 X\r\nretry-after: 0\r\nconnection: close\r\n\r\n{\"code\":\"unknown_outcome\"}";
+    const NO_LEADER: &str =
+        "HTTP/1.1 503 X\r\nretry-after: 0\r\nconnection: close\r\n\r\n{\"code\":\"no_leader\"}";
+    let request = Request::post(["api", "x"]).key("k1").expect("a key");
+    for (first, is_open) in [(UNKNOWN, true), (NO_LEADER, false)] {
+        let (address, _) = node(vec![first, NO_LEADER, NO_LEADER, NO_LEADER, NO_LEADER]).await;
+        let failure = client(address).ask(&request).await.expect_err("refused");
+        assert_eq!(failure.leaves_open(), is_open, "{failure:?}");
+    }
+}
+
+#[tokio::test]
+async fn https_on_a_plain_port_is_answered_with_the_address_to_use() {
+    let (address, _) = node(vec![DONE]).await;
+    let secure = Url::parse(&address.as_str().replace("http:", "https:")).expect("a URL");
+    let failure = client(secure).ask(&Request::get(["api"])).await.expect_err("no TLS");
+    let told = failure.told().expect("a text");
+    assert!(told.contains("does not speak TLS\n  next: use --address http://127.0.0.1:"), "{told}");
+}

@@ -13,8 +13,9 @@ use super::client::{Client, Request};
 use super::failure::Failure;
 use super::progress::Progress;
 use super::screen::{Screen, field, note};
+use super::standing::Obstacle;
 use super::system::Stopwatch;
-use super::table::{Narrow, Table};
+use super::table::{Narrow, Table, fits};
 use super::zone::Zone;
 use crate::command_line::connection::Output;
 
@@ -63,44 +64,44 @@ Examples:
 /// Commands on the cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the nodes, their roles, and how far behind they are
+    /// Show the nodes, their roles and their replication lag
     Status,
     /// Add a node as a learner and wait until it has caught up
     #[command(after_long_help = ADD_EXAMPLES)]
     AddNode(AddOptions),
-    /// Say where a node has moved; one that is started with its new address says so itself
+    /// Change a node's addresses; not needed if the node is restarted with its new addresses
     SetAddress(AddressOptions),
-    /// Give a learner that has caught up a vote
+    /// Promote a learner that has caught up to a voter
     Promote {
         /// The node's id
         id: u64,
     },
-    /// Take a node out of the cluster
+    /// Remove a node from the cluster
     #[command(after_long_help = REMOVE_EXAMPLES)]
     RemoveNode {
         /// The node's id
         id: u64,
     },
-    /// Let a node finish what it has and take nothing new
+    /// Let a node finish its running work and give it no new work
     #[command(after_long_help = DRAIN_EXAMPLES)]
     Drain {
         /// The node's id
         id: u64,
-        /// Wait until nothing runs there any more
+        /// Wait until nothing is running on the node
         #[arg(long)]
         wait: bool,
     },
-    /// Let a node that was drained take work again
+    /// Let a drained node take work again
     #[command(after_long_help = UNDRAIN_EXAMPLES)]
     Undrain {
         /// The node's id
         id: u64,
     },
     Certificates(CertificatesCommand),
-    /// Hand the leadership to another node
+    /// Transfer leadership to another node
     #[command(after_long_help = TRANSFER_EXAMPLES)]
     TransferLeadership {
-        /// The node that is to lead
+        /// The new leader [default: the most up-to-date voter]
         id: Option<u64>,
     },
 }
@@ -108,12 +109,12 @@ pub(super) enum ClusterCommand {
 /// A node, and where it is.
 #[derive(Debug, Args)]
 pub(super) struct AddressOptions {
-    /// The node's id; never used before for one that is new
+    /// The node's id; a new node needs one that has never been used
     id: u64,
-    /// Where its API is found
+    /// The address of its HTTP API
     #[arg(long, value_name = "HOST:PORT")]
     api: String,
-    /// Where the other nodes find it
+    /// The address at which the other nodes reach it
     #[arg(long, value_name = "HOST:PORT")]
     peer: String,
 }
@@ -140,6 +141,9 @@ impl ClusterCommand {
         match self {
             Self::Status => {
                 let answer = client.ask(&Request::get(["api", "cluster", "status"])).await?;
+                if screen.look.is_terse {
+                    return screen.line(&json!({ "items": answer.json()?["nodes"] }).to_string());
+                }
                 screen.answer(&answer, status)
             }
             Self::AddNode(options) => options.run(client, screen).await,
@@ -355,9 +359,11 @@ fn nobody_holds_history(status: &Value) -> bool {
 }
 
 fn status(status: &Value, _: Zone) -> String {
-    let leader = match status["leader"].as_u64() {
-        Some(leader) => format!("node {leader} leads in term {}", field(status, "/term")),
-        None => "no node leads: nothing can be changed until a majority of the nodes is up".into(),
+    let leader = match (Obstacle::of(status), status["leader"].as_u64()) {
+        // A leader without a majority leads in name only.
+        (Some(obstacle), _) => obstacle.sentence(),
+        (None, Some(leader)) => format!("node {leader} leads in term {}", field(status, "/term")),
+        (None, None) => "no node leads: nothing can be changed until one is elected".into(),
     };
     let mut table = Table::new([
         ">NODE",
@@ -399,7 +405,9 @@ fn status(status: &Value, _: Zone) -> String {
         _ => String::new(),
     };
     let version = field(status, "/version");
-    format!("{leader}; version {version}, zone data {zone_data}{told_by}\n\n{table}{warnings}")
+    let head = format!("{leader}; version {version}, zone data {zone_data}{told_by}");
+    let head = if fits(&head) { head } else { head.replacen("; ", "\n", 1) };
+    format!("{head}\n\n{table}{warnings}")
 }
 
 /// What a node's data take, and what is left on its disk.

@@ -32,7 +32,7 @@ Examples:
   echo 'source <(escapement completion zsh)' >> ~/.zshrc
   escapement completion fish > ~/.config/fish/completions/escapement.fish";
 
-/// Print what makes a shell complete commands, options and names of tasks
+/// Print a shell completion script for commands, options and task names
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct CompletionCommand {

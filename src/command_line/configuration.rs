@@ -32,13 +32,13 @@ as before. Takes the role cluster-admin.";
 /// Commands on configurations.
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Print every fault of a configuration
+    /// Check a configuration file and print every error
     #[command(after_long_help = CHECK_EXAMPLES)]
     Check {
-        /// The configuration
+        /// The configuration file
         file: PathBuf,
     },
-    /// Have a running node read its configuration again
+    /// Make a running node reload its configuration
     #[command(after_long_help = RELOAD_EXAMPLES)]
     Reload,
 }

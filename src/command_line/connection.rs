@@ -28,16 +28,16 @@ pub(crate) enum Output {
 /// What answers are printed as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Aligned columns for people, as many as the terminal has room for
+    /// Aligned columns, fitted to the terminal
     #[default]
     Table,
-    /// All columns, however narrow the terminal is
+    /// All columns, whatever the terminal's width
     Wide,
-    /// The API's answer as it is
+    /// The API's response, unchanged
     Json,
-    /// The same as YAML
+    /// The API's response as YAML
     Yaml,
-    /// Names alone, a line each
+    /// Only names, one per line
     Name,
 }
 
@@ -48,25 +48,25 @@ pub(crate) struct ConnectionOptions {
     /// Any node of the cluster [env: ESCAPEMENT_ADDRESS] [default: http://127.0.0.1:7070]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) address: Option<String>,
-    /// A JSON Web Token [env: ESCAPEMENT_TOKEN] [default: what ./data/admin.token holds, for a node on this machine]
+    /// A JSON Web Token [env: ESCAPEMENT_TOKEN] [default: the contents of ./data/admin.token, for a local node]
     #[arg(long, global = true, value_name = "TOKEN", conflicts_with = "token_file", hide_short_help = true)]
     pub(crate) token: Option<String>,
-    /// A file that holds the token
+    /// Read the token from this file
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
-    /// Certificates that the node's rests on, besides those of this machine [env: ESCAPEMENT_CA_FILE]
+    /// CA certificates to trust in addition to the system's [env: ESCAPEMENT_CA_FILE]
     #[arg(long, global = true, value_name = "FILE", hide_short_help = true)]
     pub(crate) ca_file: Option<PathBuf>,
-    /// What to print
+    /// Output format
     #[arg(short, long, global = true, value_enum, value_name = "FORMAT", default_value_t)]
     pub(crate) output: Format,
-    /// Print ids alone, a line each
+    /// Print only ids, one per line
     #[arg(short, long, global = true, conflicts_with = "output")]
     pub(crate) quiet: bool,
-    /// Print no line above a list that names its columns
+    /// Omit the header line of lists
     #[arg(long, global = true)]
     pub(crate) no_headers: bool,
-    /// Ask again and again, every 2 seconds or as often as is said; only what reads can be repeated
+    /// Repeat a read-only command every 2 seconds, or at the given interval
     #[arg(long, global = true, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "2", value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub(crate) watch: Option<u64>,
 }

@@ -5,14 +5,18 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use escapement_domain::timestamp::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::client::Client;
+use super::completion::task_names;
 use super::failure::Failure;
+use super::moment::parse_to_come_in;
 use super::task_ref::TaskRef;
+use super::zone::Zone;
 
 /// The queue of jobs that run elsewhere, which no worker serves.
 const PINGS: &str = "pings";
@@ -22,70 +26,70 @@ const GRACE: &str = "10m";
 /// What makes a task due, what it does, and the rest that people set most.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct DefinitionOptions {
-    /// Run by this cron expression
+    /// Run on this cron schedule
     #[arg(long, value_name = "EXPRESSION", group = "trigger", help_heading = "When it runs")]
     cron: Option<String>,
-    /// Run again and again after so long
+    /// Run at this interval, such as 30s or 1h
     #[arg(long, value_name = "DURATION", group = "trigger", help_heading = "When it runs")]
     every: Option<String>,
-    /// Run once, at this instant
+    /// Run once at this time, such as 23:00, 2027-01-01, 'mon 8:00' or 'in 2h'
     #[arg(long, value_name = "TIME", group = "trigger", help_heading = "When it runs")]
     at: Option<String>,
-    /// Run after this task has succeeded; of several, after all of them
-    #[arg(long, value_name = "TASK", group = "trigger", help_heading = "When it runs")]
+    /// Run after this task; repeat to wait for several tasks
+    #[arg(long, value_name = "TASK", group = "trigger", add = task_names(), help_heading = "When it runs")]
     after: Vec<TaskRef>,
-    /// What the tasks of --after must have come to: all_succeeded, all_done or any_failed
-    #[arg(long, value_name = "CONDITION", requires = "after", help_heading = "When it runs")]
+    /// Required outcome of the --after tasks: all_succeeded (the default), all_done or any_failed
+    #[arg(long, value_name = "CONDITION", help_heading = "When it runs")]
     condition: Option<String>,
-    /// Run when an event of this name is published
+    /// Run when an event with this name is published
     #[arg(long, value_name = "NAME", group = "trigger", help_heading = "When it runs")]
     on_event: Option<String>,
-    /// The IANA zone of the cron expression; UTC if it is left out
+    /// IANA time zone of --cron (UTC by default) or --at (the local zone by default)
     #[arg(long, value_name = "ZONE", help_heading = "When it runs")]
     timezone: Option<String>,
     /// Call this URL
     #[arg(long, value_name = "URL", group = "action", help_heading = "What it does")]
     url: Option<String>,
-    /// The method of the call; GET, or POST with --data
+    /// HTTP method [default: GET, or POST with --data]
     #[arg(long, value_name = "METHOD", help_heading = "What it does")]
     method: Option<String>,
-    /// A header of the call
+    /// HTTP request header; can be repeated
     #[arg(long, value_name = "NAME: VALUE", value_parser = parse_header, help_heading = "What it does")]
     header: Vec<(String, String)>,
-    /// The body of the call; JSON if it is some
+    /// HTTP request body; sent as JSON if it is valid JSON
     #[arg(long, value_name = "TEXT", help_heading = "What it does")]
     data: Option<String>,
-    /// Run this line with /bin/sh
+    /// Run this command line with /bin/sh
     #[arg(long, value_name = "LINE", group = "action", help_heading = "What it does")]
     shell: Option<String>,
-    /// Let whatever leases from this queue do it
+    /// Put the work in this queue for an external worker
     #[arg(long, value_name = "NAME", group = "action", help_heading = "What it does")]
     queue: Option<String>,
-    /// Somebody else does it, such as the crontab of another machine, and says so: `task ping` shows where
+    /// Monitor a job that runs elsewhere and reports by calling a URL; `task ping` shows the URL
     #[arg(long, group = "action", help_heading = "What it does")]
     pinged: bool,
-    /// How long after its time a job that is --pinged may say that it has begun [default: 10m]
-    #[arg(long, value_name = "DURATION", requires = "pinged", help_heading = "What it does")]
+    /// How late a --pinged job may report its start [default: 10m]
+    #[arg(long, value_name = "DURATION", help_heading = "What it does")]
     grace: Option<String>,
-    /// Run this program
+    /// The program to run, and its arguments
     #[arg(last = true, value_name = "PROGRAM", group = "action")]
     program: Vec<String>,
-    /// How many attempts may fail
+    /// Maximum number of attempts, including the first
     #[arg(long, value_name = "NUMBER")]
     retry: Option<u32>,
-    /// How long one attempt may take
+    /// Time limit for each attempt
     #[arg(long, value_name = "DURATION")]
     timeout: Option<String>,
-    /// A label, such as team=qa
+    /// A label, such as team=qa; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
     label: Vec<(String, String)>,
-    /// Hold shares of this pool while it runs: one, or NAME=SHARES
+    /// Hold one share of this pool while running, or several with NAME=SHARES
     #[arg(long, value_name = "POOL", value_parser = parse_share)]
     pool: Vec<(String, u32)>,
-    /// Have this notification tell of it, whatever tasks that is about
+    /// Send this notification for the task, even if its filter does not match the task
     #[arg(long, value_name = "NOTIFICATION")]
     notify: Vec<String>,
-    /// A text for people
+    /// A description of the task
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 }
@@ -131,6 +135,16 @@ impl Fields {
         serde_json::from_str(self.0.get(name)?.get()).ok()
     }
 
+    /// Puts the fields of a trigger or an action into the one that is there, or in its place if that is of another `type`.
+    fn merge(&mut self, name: &str, given: &Value) {
+        if self.kind(name).as_deref() != given["type"].as_str() {
+            self.0.remove(name);
+        }
+        self.within(name, |present| {
+            given.as_object().into_iter().flatten().for_each(|(field, value)| present.set(field, value));
+        });
+    }
+
     /// The `type` of the object in a field.
     fn kind(&self, name: &str) -> Option<String> {
         self.read::<Self>(name)?.read("type")
@@ -147,27 +161,8 @@ impl DefinitionOptions {
         for named in &self.after {
             after.push(named.find(client).await?.to_string());
         }
-        if let Some(trigger) = self.trigger(&after) {
-            task.set("trigger", &trigger);
-        }
-        if let Some(zone) = &self.timezone {
-            if task.kind("trigger").as_deref() != Some("cron") {
-                return Err(Failure::Usage("--timezone goes with --cron".into()));
-            }
-            task.within("trigger", |trigger| trigger.set("timezone", zone));
-        }
-        if let Some(action) = self.action() {
-            task.set("action", &action);
-        }
-        if self.method.is_some() || !self.header.is_empty() || self.data.is_some() {
-            if task.kind("action").as_deref() != Some("http") {
-                return Err(Failure::Usage("--method, --header and --data go with --url".into()));
-            }
-            task.within("action", |call| self.put_into_call(call));
-        }
-        if self.pinged {
-            task.set("queue_timeout", self.grace.as_ref().unwrap_or(&GRACE.to_owned()));
-        }
+        self.put_trigger(task, &after)?;
+        self.put_action(task)?;
         if let Some(attempts) = self.retry {
             task.within("retry", |retry| retry.set("max_attempts", &attempts));
         }
@@ -190,25 +185,80 @@ impl DefinitionOptions {
         Ok(())
     }
 
-    fn trigger(&self, after: &[String]) -> Option<Value> {
+    fn put_trigger(&self, task: &mut Fields, after: &[String]) -> Result<(), Failure> {
+        let at = self.at.as_deref().map(|at| self.instant(at)).transpose()?;
         let of = |option: &Option<String>, kind: &str, field: &str| {
             let value = option.as_ref()?;
             Some(json!({ "type": kind, field: value }))
         };
-        of(&self.cron, "cron", "expression")
+        let given = of(&self.cron, "cron", "expression")
             .or_else(|| of(&self.every, "interval", "every"))
-            .or_else(|| of(&self.at, "once", "at"))
+            .or_else(|| of(&at, "once", "at"))
             .or_else(|| of(&self.on_event, "event", "name"))
-            .or_else(|| {
-                let condition = self.condition.as_deref().unwrap_or("all_succeeded");
-                let after = json!({ "type": "after", "tasks": after, "condition": condition });
-                after["tasks"].as_array().is_some_and(|tasks| !tasks.is_empty()).then_some(after)
-            })
+            .or_else(|| (!after.is_empty()).then(|| json!({ "type": "after", "tasks": after })));
+        given.iter().for_each(|trigger| task.merge("trigger", trigger));
+        let zone = self.timezone.as_ref().filter(|_| at.is_none());
+        for (value, kind, field, misplaced) in [
+            (zone, "cron", "timezone", "--timezone goes with --cron or --at"),
+            (self.condition.as_ref(), "after", "condition", "--condition goes with --after"),
+        ] {
+            let Some(value) = value else { continue };
+            if task.kind("trigger").as_deref() != Some(kind) {
+                return Err(Failure::Usage(misplaced.into()));
+            }
+            task.within("trigger", |trigger| trigger.set(field, value));
+        }
+        Ok(())
+    }
+
+    /// The instant of `--at`, as the API takes it.
+    fn instant(&self, typed: &str) -> Result<String, Failure> {
+        let unknown =
+            |name| Failure::Usage(format!("--timezone: `{name}` is no IANA zone, such as Europe/Berlin"));
+        let zone = match &self.timezone {
+            Some(name) => Zone(name.parse().map_err(|_| unknown(name))?),
+            None => Zone::of_terminal(),
+        };
+        if Timestamp::parse(typed).is_ok() {
+            return Ok(typed.to_owned());
+        }
+        let instant = parse_to_come_in(typed, zone).map_err(|why| Failure::Usage(format!("--at: {why}")))?;
+        Ok(instant.to_string())
+    }
+
+    fn put_action(&self, task: &mut Fields) -> Result<(), Failure> {
+        let was_call = task.kind("action").as_deref() == Some("http");
+        if let Some(action) = self.action() {
+            // A program is named either by `shell` or by the other two.
+            task.within("action", |present| {
+                present.0.retain(|name, _| !matches!(name.as_str(), "shell" | "program" | "args"));
+            });
+            task.merge("action", &action);
+        }
+        if self.url.is_some() && !was_call {
+            task.within("action", |call| call.set("method", &"GET"));
+        }
+        if self.method.is_some() || !self.header.is_empty() || self.data.is_some() {
+            if task.kind("action").as_deref() != Some("http") {
+                return Err(Failure::Usage("--method, --header and --data go with --url".into()));
+            }
+            task.within("action", |call| self.put_into_call(call));
+        }
+        let queue = task.read::<Fields>("action").and_then(|action| action.read::<String>("queue"));
+        match &self.grace {
+            Some(grace) if queue.as_deref() == Some(PINGS) => task.set("queue_timeout", grace),
+            Some(_) => return Err(Failure::Usage("--grace goes with --pinged".into())),
+            None if self.pinged && task.read::<String>("queue_timeout").is_none() => {
+                task.set("queue_timeout", &GRACE);
+            }
+            None => {}
+        }
+        Ok(())
     }
 
     fn action(&self) -> Option<Value> {
         if let Some(url) = &self.url {
-            return Some(json!({ "type": "http", "method": "GET", "url": url }));
+            return Some(json!({ "type": "http", "url": url }));
         }
         if let Some(line) = &self.shell {
             return Some(json!({ "type": "process", "shell": line }));
@@ -225,11 +275,15 @@ impl DefinitionOptions {
 
     fn put_into_call(&self, call: &mut Fields) {
         if let Some(data) = &self.data {
+            // As with curl, a plain GET that is given a body becomes a POST; any other method was chosen.
+            let has_body = call.0.get("body").is_some_and(|body| body.get() != "null");
+            if call.read::<String>("method").as_deref() == Some("GET") && !has_body {
+                call.set("method", &"POST");
+            }
             match serde_json::from_str::<Box<RawValue>>(data) {
                 Ok(json) => call.set("body", &json),
                 Err(_) => call.set("body", data),
             }
-            call.set("method", &"POST");
         }
         self.method.iter().for_each(|method| call.set("method", method));
         if !self.header.is_empty() {
@@ -278,4 +332,79 @@ impl DefinitionOptions {
 
 fn text_of(task: &Fields) -> Result<String, Failure> {
     serde_json::to_string(task).map_err(Failure::stopped)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    /// A trigger or an action after some options.
+    fn changed(part: &str, present: &Value, options: &[&str]) -> Result<Value, Failure> {
+        let command = DefinitionOptions::augment_args(Command::new("update").no_binary_name(true));
+        let matches = command.try_get_matches_from(options).expect("understood");
+        let options = DefinitionOptions::from_arg_matches(&matches).expect("understood");
+        let mut task = Fields::default();
+        task.set(part, present);
+        options.put_trigger(&mut task, &options.after.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+        options.put_action(&mut task)?;
+        Ok(task.read(part).expect("there"))
+    }
+
+    #[track_caller]
+    fn check(part: &str, present: &Value, options: &[&str], field: &str, value: Value) {
+        let mut expected = present.clone();
+        expected[field] = value;
+        assert_eq!(changed(part, present, options).expect("accepted"), expected, "{options:?}");
+    }
+
+    #[test]
+    fn an_option_changes_its_own_field_and_no_other() {
+        let call =
+            json!({ "type": "http", "method": "PUT", "url": "a", "headers": { "A": "1" }, "body": [1] });
+        check("action", &call, &["--url", "b"], "url", json!("b"));
+        check("action", &call, &["--data", "{}"], "body", json!({}));
+        check("action", &call, &["--header", "B: 2"], "headers", json!({ "A": "1", "B": "2" }));
+        let program =
+            json!({ "type": "process", "program": "/a", "args": [], "env": { "A": "1" }, "user": "u" });
+        check("action", &program, &["--", "/b"], "program", json!("/b"));
+        let shell = json!({ "type": "process", "shell": "b", "env": { "A": "1" }, "user": "u" });
+        assert_eq!(changed("action", &program, &["--shell", "b"]).expect("accepted"), shell);
+        let queue = json!({ "type": "queue", "queue": "a", "payload": 7 });
+        check("action", &queue, &["--queue", "b"], "queue", json!("b"));
+        let cron =
+            json!({ "type": "cron", "expression": "a", "timezone": "Asia/Tokyo", "dst": { "gap": "skip" } });
+        check("trigger", &cron, &["--cron", "b"], "expression", json!("b"));
+        check("trigger", &cron, &["--timezone", "UTC"], "timezone", json!("UTC"));
+        let event = json!({ "type": "event", "name": "a", "filter": { "/branch": "main" } });
+        check("trigger", &event, &["--on-event", "b"], "name", json!("b"));
+        let after = json!({ "type": "after", "tasks": ["a"], "condition": "any_failed" });
+        check("trigger", &after, &["--after", "b"], "tasks", json!(["b"]));
+        check("trigger", &after, &["--condition", "all_done"], "condition", json!("all_done"));
+    }
+
+    #[test]
+    fn an_action_of_another_type_keeps_nothing() {
+        let program = json!({ "type": "process", "program": "/a", "env": {} });
+        let call = changed("action", &program, &["--url", "b"]).expect("accepted");
+        assert_eq!(call, json!({ "type": "http", "method": "GET", "url": "b" }));
+        assert_eq!(changed("action", &call, &["--data", "1"]).expect("accepted")["method"], "POST");
+    }
+
+    #[test]
+    fn a_typed_date_is_read_in_the_zone_that_is_named() {
+        let manual = json!({ "type": "manual" });
+        let once = changed("trigger", &manual, &["--at", "2099-01-01", "--timezone", "Asia/Tokyo"]);
+        assert_eq!(once.expect("accepted"), json!({ "type": "once", "at": "2098-12-31T15:00:00.000Z" }));
+        let wrong: [&[&str]; 4] = [
+            &["--at", "soon"],
+            &["--at", "8:00", "--timezone", "Mars"],
+            &["--condition", "x"],
+            &["--grace", "1m"],
+        ];
+        for options in wrong {
+            assert!(matches!(changed("trigger", &manual, options), Err(Failure::Usage(_))), "{options:?}");
+        }
+    }
 }

@@ -7,6 +7,7 @@ use escapement_domain::identifier::ExecutionId;
 use serde_json::{Value, json};
 
 use super::client::{Answer, Client, Request};
+use super::completion::task_names;
 use super::failure::Failure;
 use super::logs::LogsOptions;
 use super::screen::{Screen, exactly_when, field, optional, when};
@@ -61,21 +62,21 @@ pub(super) enum ExecutionCommand {
     #[command(after_long_help = SHOW_EXAMPLES, aliases = ["get", "describe"])]
     Show(ExecutionName),
     Logs(LogsOptions),
-    /// Stop an execution, or take it out of the queue
+    /// Cancel a running or queued execution
     Cancel(ExecutionName),
-    /// Make another attempt of an execution that has ended
+    /// Retry an execution that has ended
     #[command(after_long_help = RETRY_EXAMPLES)]
     Retry(RetryOptions),
-    /// Give an execution in the queue another priority
+    /// Change the priority of a queued execution
     #[command(after_long_help = PRIORITY_EXAMPLES)]
     Priority {
         #[command(flatten)]
         execution: ExecutionName,
-        /// From 0, the lowest, to 9
+        /// From 0 (lowest) to 9 (highest)
         #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(0..=9))]
         priority: u8,
     },
-    /// List the executions that failed for good, newest first, with the reason
+    /// List permanently failed executions with their reasons, newest first
     #[command(after_long_help = DEAD_LETTERS_EXAMPLES)]
     DeadLetters(DeadLettersOptions),
 }
@@ -86,7 +87,7 @@ pub(super) struct RetryOptions {
     /// The execution's id
     #[arg(value_name = "ID", value_parser = parse_execution, required_unless_present = "all", conflicts_with_all = ["all", "task", "status", "from", "to"])]
     id: Option<ExecutionId>,
-    /// Every execution that failed for good
+    /// Retry every permanently failed execution
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -97,16 +98,16 @@ pub(super) struct RetryOptions {
 #[derive(Debug, Args)]
 pub(super) struct DeadLetterFilter {
     /// Only executions of this task
-    #[arg(long, value_name = "TASK")]
+    #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
-    /// Only executions that ended so
+    /// Only executions that ended with this status
     #[arg(long, value_name = "STATUS", value_parser = ["failed", "timed_out", "lost"])]
     status: Option<String>,
-    /// Only from this instant on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Only before this instant
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
 }
 
@@ -115,10 +116,10 @@ pub(super) struct DeadLetterFilter {
 pub(super) struct DeadLettersOptions {
     #[command(flatten)]
     filter: DeadLetterFilter,
-    /// How many to show at most, up to 1000
+    /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
-    /// Where the page before ended
+    /// Continue from the cursor of the previous page
     #[arg(long)]
     cursor: Option<String>,
 }
@@ -135,24 +136,24 @@ pub(super) struct ExecutionName {
 #[derive(Debug, Args)]
 pub(super) struct ListOptions {
     /// Only executions of this task
-    #[arg(long, value_name = "TASK")]
+    #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
-    /// Only executions of this run of a chain
+    /// Only executions in this run of a chain
     #[arg(long, value_name = "ID", value_parser = parse_execution)]
     run: Option<ExecutionId>,
     /// Only executions with this status
     #[arg(long, value_enum)]
     status: Option<Status>,
-    /// Only from this instant on
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Only before this instant
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
-    /// How many to show at most, up to 1000
+    /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
-    /// Where the page before ended
+    /// Continue from the cursor of the previous page
     #[arg(long)]
     cursor: Option<String>,
 }

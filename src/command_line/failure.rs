@@ -17,6 +17,9 @@ pub(crate) enum Failure {
     /// The connection broke or the time ran out. What was asked may have been done.
     #[error("no answer from {address}: {reason}")]
     NoAnswer { address: String, reason: String },
+    /// A change was sent, and waiting for its answer is in vain. It may have been made, or be made later.
+    #[error("{message}")]
+    Abandoned { message: String, advice: String },
     /// The node refused.
     #[error("{}", .0.reason())]
     Refused(Box<Problem>),
@@ -61,8 +64,10 @@ impl Failure {
     /// Says whether what was asked may have been done all the same.
     pub(crate) fn leaves_open(&self) -> bool {
         match self {
-            Self::NoAnswer { .. } => true,
-            Self::Refused(problem) => problem.answered >= 500,
+            Self::NoAnswer { .. } | Self::Abandoned { .. } => true,
+            Self::Refused(problem) => {
+                problem.answered >= 500 && !matches!(&*problem.code, "no_leader" | "busy" | "no_room")
+            }
             _ => false,
         }
     }
@@ -77,6 +82,7 @@ impl Failure {
             }
             Self::Refused(problem) => problem.advice().map(Into::into),
             Self::Stopped { advice, .. } => advice.clone(),
+            Self::Abandoned { advice, .. } => Some(advice.clone()),
             Self::Usage(_) => Some("see --help".into()),
             Self::Told | Self::Output(_) => None,
         }

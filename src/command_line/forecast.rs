@@ -36,13 +36,13 @@ Counts the instants of active tasks, with their jitter, within start_at, end_at 
 /// What to forecast.
 #[derive(Debug, Args)]
 pub(super) struct ForecastOptions {
-    /// How far to look: up to 7d
+    /// How far to look ahead, up to 7d
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration::parse)]
     horizon: Span,
-    /// How long each step is
+    /// The length of each time step
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration::parse)]
     step: Span,
-    /// Of every tenant, and in all
+    /// Show every tenant, and the total
     #[arg(long)]
     all: bool,
 }

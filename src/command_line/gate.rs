@@ -36,39 +36,39 @@ Examples:
 /// Commands on pools.
 #[derive(Debug, Subcommand)]
 pub(super) enum PoolCommand {
-    /// Make a pool, or give it another capacity
+    /// Create a pool or change its capacity
     #[command(after_long_help = PUT_POOL_EXAMPLES)]
     Put {
         #[command(flatten)]
         pool: PoolName,
-        /// How much there is
+        /// The number of shares in the pool
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
         capacity: u32,
     },
     /// List pools
     #[command(after_long_help = LIST_EXAMPLES)]
     List(ListOptions),
-    /// Show a pool, with who holds it and who waits
+    /// Show a pool, its holders and the executions waiting for it
     Show(PoolName),
-    /// Delete a pool that no task names
+    /// Delete a pool that no task uses
     Delete(PoolName),
 }
 
 /// Commands on limits.
 #[derive(Debug, Subcommand)]
 pub(super) enum LimitCommand {
-    /// Limit how many executions with a label, of a queue or of the tenant run at once
+    /// Limit concurrent executions by label, queue or tenant
     #[command(after_long_help = PUT_LIMIT_EXAMPLES)]
     Put {
         #[command(flatten)]
         limit: LimitName,
-        /// How many run at once
+        /// Maximum number of concurrent executions
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
         max_concurrent: u32,
     },
     /// List limits
     List(ListOptions),
-    /// Show a limit, with what runs and what waits
+    /// Show a limit with its running and waiting executions
     Show(LimitName),
     /// Delete a limit
     Delete(LimitName),
@@ -85,7 +85,7 @@ pub(super) struct PoolName {
 /// The limit that is meant.
 #[derive(Debug, Args)]
 pub(super) struct LimitName {
-    /// What it limits
+    /// What the limit applies to
     #[arg(value_name = "KIND", value_parser = ["label", "queue", "tenant"])]
     kind: String,
     /// The label as `name=value`, the queue, or the tenant

@@ -1,8 +1,17 @@
 //! The command line as help and manual pages show it: `-h` of every command ends with an example.
 
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _};
 
-use super::CommandLine;
+use super::screen::note;
+use super::{CommandLine, colour, synonyms};
+
+/// Stands for the blanks of an example while help is laid out: a command that is broken into lines cannot be pasted.
+const UNBREAKABLE: &str = "\u{a0}";
 
 /// Examples of the commands that need no longer help.
 const BRIEF_EXAMPLES: &str = "\
@@ -47,6 +56,42 @@ escapement import dkron jobs.json --apply";
 /// Returns all commands with their examples.
 pub(super) fn command() -> Command {
     with_example(CommandLine::command(), "")
+}
+
+/// Prints the help that a line asks for, or what is wrong with it, and returns the exit status.
+pub(super) fn show(typed: &[OsString], error: clap::Error) -> ExitCode {
+    let error = unbreakable(command()).try_get_matches_from(typed).err().unwrap_or(error);
+    let rendered = error.render();
+    let plain = rendered.to_string();
+    // Help that nobody reads to the end is no failure.
+    let _ = match (plain.contains(UNBREAKABLE), error.use_stderr()) {
+        (false, _) => error.print(),
+        (true, true) => io::stderr().write_all(plain.replace(UNBREAKABLE, " ").as_bytes()),
+        (true, false) => {
+            let text = if colour::is_wanted() { rendered.ansi().to_string() } else { plain };
+            io::stdout().write_all(text.replace(UNBREAKABLE, " ").as_bytes())
+        }
+    };
+    if error.kind() == ErrorKind::InvalidSubcommand {
+        synonyms::choices(typed).iter().for_each(|choices| note(choices));
+    }
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
+}
+
+/// Keeps the indented lines after the options, which are examples, from being wrapped.
+fn unbreakable(mut command: Command) -> Command {
+    let kept = |text: String| -> String {
+        let line =
+            |line: &str| if line.starts_with("  ") { line.replace(' ', UNBREAKABLE) } else { line.into() };
+        text.split_inclusive('\n').map(line).collect()
+    };
+    if let Some(text) = command.get_after_help().map(ToString::to_string) {
+        command = command.after_help(kept(text));
+    }
+    if let Some(text) = command.get_after_long_help().map(ToString::to_string) {
+        command = command.after_long_help(kept(text));
+    }
+    command.mut_subcommands(unbreakable)
 }
 
 /// Gives a command the first example of itself in its long help, or that of its first subcommand.

@@ -1,5 +1,6 @@
 //! `import`: jobs of cron, systemd, Kubernetes and Dkron as tasks, to be looked at, or applied at once.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,11 +10,15 @@ use serde_json::Value;
 
 use super::apply::{ApplyOptions, apply};
 use super::ask;
+use super::client::{Client, Request};
 use super::connection::ConnectionOptions;
 use super::failure::Failure;
 use super::manifest::{Manifest, print_tasks};
-use super::screen::{Screen, note};
-use crate::import::{Crontab, Imported, Unit, crontab, dkron, kubernetes, systemd};
+use super::screen::{Screen, field, items, note};
+use super::table::visible;
+use crate::import::{
+    Crontab, Imported, Unit, crontab, dkron, kubernetes, name_beside, search_terms, systemd,
+};
 use crate::{text, yaml};
 
 const CRONTAB_EXAMPLES: &str = "\
@@ -25,39 +30,39 @@ Examples:
 Jobs run as under cron: in the home directory, beside an earlier one that still runs, and what was missed is not made good. The \
 zone is this machine's unless the file or --timezone says otherwise. Tasks with a user need `process_users` in the configuration.";
 
-/// Make tasks of what other schedulers run
+/// Import tasks from other schedulers
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
-    /// A crontab, of a user or of the system
+    /// Import a user or system crontab
     #[command(after_long_help = CRONTAB_EXAMPLES)]
     Crontab {
         #[command(flatten)]
         source: Source,
-        /// A user stands before each command, as in /etc/crontab; known by itself there and in /etc/cron.d
+        /// Each line has a user field, as in /etc/crontab; usually detected automatically
         #[arg(long)]
         system: bool,
     },
-    /// Timers of systemd, and the services that they start, in a directory
+    /// Import the systemd timers in a directory, with their services
     Systemd(Source),
-    /// CronJobs of Kubernetes, in YAML
+    /// Import Kubernetes CronJobs from YAML
     Kubernetes(Source),
-    /// Jobs of Dkron, as GET /v1/jobs tells them
+    /// Import Dkron jobs, as returned by GET /v1/jobs
     Dkron(Source),
 }
 
 /// What is read, and what becomes of it.
 #[derive(Debug, Args)]
 pub(super) struct Source {
-    /// What to read; - for standard input
+    /// The file to import (for systemd, the directory); - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The zone of schedules that name none; this machine's if it is left out
+    /// Time zone for schedules that specify none [default: this machine's]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
-    /// Create or change the tasks at once
+    /// Create or update the tasks instead of printing them
     #[arg(long)]
     apply: bool,
-    /// With --apply, only say what would be done
+    /// With --apply, only show what would change
     #[arg(long, requires = "apply")]
     dry_run: bool,
 }
@@ -92,13 +97,20 @@ impl ImportCommand {
     pub(super) fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let source = self.source();
         let zone = source.timezone.as_deref().unwrap_or(screen.zone.name());
-        let Imported { tasks, notes } = self.read(zone)?;
+        let Imported { mut tasks, notes } = self.read(zone)?;
         notes.iter().for_each(|told| note(&format!("note: {told}")));
         if tasks.is_empty() {
             return Err(Failure::stopped(format!("there is no job to import in {}", source.file.display())));
         }
         if !source.apply {
             return print_tasks(&tasks, screen);
+        }
+        // Jobs of the other schedulers have names of their own; those of a crontab are made up here.
+        if matches!(self, Self::Crontab { .. }) {
+            let present = ask(connection, async |client| namesakes(&tasks, &client).await)?;
+            name_beside(&mut tasks, &present)
+                .iter()
+                .for_each(|told| note(&format!("note: {}", visible(told))));
         }
         let source_name = source.file.display().to_string();
         let manifests = tasks.into_iter().map(|task| {
@@ -109,6 +121,27 @@ impl ImportCommand {
             (manifests.collect(), ApplyOptions { dry_run: source.dry_run, prune: None });
         ask(connection, async |client| apply(manifests, &options, &client, screen).await)
     }
+}
+
+/// The tasks of the cluster that imported ones could be, or could take the name of.
+async fn namesakes(tasks: &[Value], client: &Client) -> Result<Vec<Value>, Failure> {
+    let mut found = BTreeMap::new();
+    for term in search_terms(tasks) {
+        let mut cursor = None::<String>;
+        loop {
+            let request = Request::get(["api", "scheduled-tasks", ""])
+                .query("search", Some(&term))
+                .query("limit", Some(1_000))
+                .query("cursor", cursor.as_ref());
+            let page = client.ask(&request).await?.json()?;
+            found.extend(items(&page).iter().map(|task| (field(task, "/id"), task.clone())));
+            cursor = page["next_cursor"].as_str().map(str::to_owned);
+            if cursor.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(found.into_values().collect())
 }
 
 impl Source {

@@ -23,22 +23,22 @@ keep_executions and keep_output say. Placing and releasing stand in the audit lo
 /// Commands on legal holds.
 #[derive(Debug, Subcommand)]
 pub(super) enum LegalHoldCommand {
-    /// Keep the history of the tenant, or of one task, whatever the retention says
+    /// Place a legal hold: exempt the history of the tenant, or of one task, from retention
     #[command(after_long_help = PLACE_EXAMPLES)]
     Place {
         /// The hold's name: letters, digits, `-`, `_` and `.`
         #[arg(value_name = "NAME")]
         name: String,
-        /// Only the history of this task: its name, its id, or a part of the id that is enough
+        /// Only the history of this task: its name, its id, or a unique part of the id
         #[arg(long, value_name = "TASK", add = task_names())]
         task: Option<TaskRef>,
-        /// Why, for people
+        /// The reason, for the record
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
     /// List legal holds
     List(ListOptions),
-    /// End a hold: retention lets go of what is old from then on
+    /// Release a legal hold, so that retention applies again
     Release {
         /// The hold's name
         #[arg(value_name = "NAME")]

@@ -7,10 +7,10 @@ use super::client::Request;
 /// Which of them to list.
 #[derive(Debug, Args)]
 pub(super) struct ListOptions {
-    /// How many to show at most, up to 1000
+    /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
-    /// Where the page before ended
+    /// Continue from the cursor of the previous page
     #[arg(long)]
     cursor: Option<String>,
 }

@@ -43,7 +43,7 @@ Examples:
 
 Output is kept, up to a bound, on the node that made the attempt.";
 
-/// Print what an execution wrote
+/// Print an execution's output
 #[derive(Debug, Args)]
 #[command(after_long_help = LOGS_EXAMPLES)]
 pub(super) struct LogsOptions {
@@ -52,22 +52,22 @@ pub(super) struct LogsOptions {
     /// Only this attempt
     #[arg(long, value_name = "NUMBER")]
     attempt: Option<NonZeroU32>,
-    /// Go on until the execution has ended
+    /// Keep printing until the execution ends
     #[arg(short, long)]
     follow: bool,
 }
 
-/// Print what the last execution of a task wrote, or one that is named by its id
+/// Print the output of a task's latest execution, or of the execution with this id
 #[derive(Debug, Args)]
 #[command(after_long_help = TASK_LOGS_EXAMPLES)]
 pub(super) struct TaskLogsOptions {
-    /// A task by its name or id, or the id of an execution
+    /// A task's name or id, or an execution's id
     #[arg(value_name = "TASK|ID", add = task_names())]
     named: TaskRef,
     /// Only this attempt
     #[arg(long, value_name = "NUMBER")]
     attempt: Option<NonZeroU32>,
-    /// Go on until the execution has ended
+    /// Keep printing until the execution ends
     #[arg(short, long)]
     follow: bool,
 }

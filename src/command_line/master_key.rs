@@ -12,7 +12,7 @@ use crate::store::{keys_at_rest, master_key_of};
 /// Where the master key is.
 #[derive(Debug, Args)]
 pub(super) struct MasterKeyOptions {
-    /// The master key of encrypted data [default: ESCAPEMENT_MASTER_KEY, or the file that the node used]
+    /// The master key for encrypted data [default: ESCAPEMENT_MASTER_KEY, or the file that the node used]
     #[arg(long, value_name = "FILE")]
     pub(super) master_key_file: Option<PathBuf>,
 }

@@ -60,12 +60,15 @@ mod schema;
 pub(crate) mod screen;
 mod secret;
 mod serve;
+mod standing;
 mod statistics;
 mod storage;
+mod synonyms;
 pub(crate) mod system;
 mod table;
 mod task;
 mod task_ref;
+mod task_view;
 mod tenant;
 mod token;
 mod user;
@@ -79,7 +82,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::identifier::ExecutionId;
 
 use self::client::Client;
 use self::connection::{ConnectionOptions, Format, Output};
@@ -134,28 +137,28 @@ pub struct CommandLine {
 enum Command {
     Dev(DevCommand),
     Server(ServerCommand),
-    /// Check a configuration, and have a node read its own again
+    /// Check or reload a node's configuration
     #[command(subcommand)]
     Config(configuration::ConfigCommand),
-    /// Make tokens, and API keys for programs
+    /// Manage tokens and API keys
     #[command(subcommand)]
     Token(token::TokenCommand),
     #[command(flatten)]
     OfNode(NodeCommand),
-    /// Make tasks of crontabs, systemd timers, and jobs of Kubernetes and Dkron
+    /// Import tasks from crontabs, systemd timers, Kubernetes and Dkron
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Try schedules out, without a node, and look at the load to come
+    /// Preview and check schedules, and forecast the load
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// Export, verify and replay the event log, and prove schedules by it
+    /// Export, verify and replay the event log, and account for scheduled fires
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Back the whole cluster up, check a backup, begin a new cluster from one
+    /// Create, verify and restore cluster backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     Recover(recover::RecoverCommand),
-    /// Look after the data of a stopped node
+    /// Maintain the data of a stopped node
     #[command(subcommand)]
     Storage(storage::StorageCommand),
     Bench(BenchCommand),
@@ -174,15 +177,17 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
         return crate::executor::launch_process(arguments.skip(1));
     }
     completion::answer_shell();
-    let typed: Vec<OsString> = program.into_iter().chain(arguments).collect();
-    let parsed = match CommandLine::try_parse_from(&typed) {
+    let mut typed: Vec<OsString> = program.into_iter().chain(arguments).collect();
+    let mut parsed = CommandLine::try_parse_from(&typed);
+    if parsed.as_ref().is_err_and(clap::Error::use_stderr)
+        && let Some(translated) = synonyms::translated(&typed)
+    {
+        typed = translated;
+        parsed = CommandLine::try_parse_from(&typed);
+    }
+    let parsed = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
-            let error = help::command().try_get_matches_from(&typed).err().unwrap_or(error);
-            // Help that nobody reads to the end is no failure.
-            let _ = error.print();
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
-        }
+        Err(error) => return help::show(&typed, error),
     };
     let Some(seconds) = parsed.connection.watch else { return end(parsed.carry_out()) };
     let is_seen = io::stdout().is_terminal();
@@ -237,7 +242,11 @@ impl CommandLine {
             out: &mut *out,
             output: if is_json { Output::Json } else { Output::Table },
             zone: Zone::of_terminal(),
-            look: Look { is_bare: self.connection.no_headers, has_colours: colour::is_wanted() },
+            look: Look {
+                is_bare: self.connection.no_headers,
+                has_colours: colour::is_wanted(),
+                is_terse: matches!(form, Some(Form::Ids | Form::Names)),
+            },
         };
         // A node looks for itself, in the directory of its configuration, too.
         if !matches!(self.command, None | Some(Command::Dev(_) | Command::Server(_))) {
@@ -257,7 +266,9 @@ impl Command {
             Self::Server(command) => command.run(),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
-            Self::OfNode(command) => ask(connection, async |client| command.run(&client, screen).await),
+            Self::OfNode(command) => ask(connection, async |client| {
+                synonyms::meant(command, &client).await?.run(&client, screen).await
+            }),
             Self::Import(command) => command.run(connection, screen),
             Self::Schedule(command) => command.run(connection, screen),
             Self::Audit(command) => command.run(connection, screen),
@@ -278,7 +289,7 @@ fn ask<T>(
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let connection = options.resolve()?;
-    runtime()?.block_on(async { work(Client::new(&connection)?).await })
+    runtime()?.block_on(async { work(Client::new(&connection)?.watchful()).await })
 }
 
 /// One thread is enough for a client.
@@ -292,10 +303,6 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 /// The word for a value, as it is typed and as the API has it.
 pub(crate) fn word(value: &impl ValueEnum) -> String {
     value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
-}
-
-fn parse_task(text: &str) -> Result<TaskId, String> {
-    text.parse().map_err(|_| "a task's id is a UUID, as `escapement task list` shows it".into())
 }
 
 fn parse_execution(text: &str) -> Result<ExecutionId, String> {

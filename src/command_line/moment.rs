@@ -1,8 +1,8 @@
-//! Instants as people type them: `2026-12-18`, `18:00`, `yesterday 8:30`, `2h ago`, and RFC 3339 with any offset.
+//! Instants as people type them: `2026-12-18`, `18:00`, `yesterday 8:30`, `2h ago`, `+2h`, and any time of day with an offset.
 //!
 //! Where no offset is given, the clock of whoever sits at the terminal is meant.
 
-use chrono::{Datelike as _, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Weekday};
+use chrono::{Datelike as _, Days, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Weekday};
 use escapement_domain::schedule::local_time;
 use escapement_domain::timestamp::Timestamp;
 
@@ -11,7 +11,7 @@ use super::zone::Zone;
 use crate::duration::parse;
 
 const FORMS: &str = "an instant is written 2026-03-01T02:00:00Z, 2026-03-01T02:00:00+01:00, 2026-03-01, '2026-03-01 02:00', 18:00, \
-                     today, yesterday or tomorrow with a time or without, now, '2h ago' or 'in 2h'";
+                     today, yesterday or tomorrow with a time or without, now, '2h ago' or -2h, 'in 2h' or +2h";
 
 /// Reads an instant that was typed now, here.
 ///
@@ -26,13 +26,22 @@ pub(super) fn parse_instant(text: &str) -> Result<Timestamp, String> {
 /// # Errors
 /// What would be one.
 pub(super) fn parse_to_come(text: &str) -> Result<Timestamp, String> {
-    next_at(text.trim(), Zone::of_terminal(), system::now())
+    parse_to_come_in(text, Zone::of_terminal())
+}
+
+/// As [`parse_to_come`], on the clock of another zone.
+///
+/// # Errors
+/// What would be one.
+pub(super) fn parse_to_come_in(text: &str, zone: Zone) -> Result<Timestamp, String> {
+    next_at(text.trim(), zone, system::now())
 }
 
 fn next_at(text: &str, zone: Zone, now: Timestamp) -> Result<Timestamp, String> {
+    let is_time = |word: &str| word.split_once(':').is_some_and(|(hour, _)| hour.len() <= 2);
     let (day, time) = match text.split_once(' ') {
+        _ if is_time(text) => ("", text),
         Some((day, time)) => (day, time),
-        None if text.contains(':') && !text.contains('-') => ("", text),
         None => (text, "0:00"),
     };
     let Some(weekday) = day.parse::<Weekday>().map(Some).ok().or_else(|| day.is_empty().then_some(None))
@@ -54,18 +63,38 @@ fn parse_at(text: &str, zone: Zone, now: Timestamp) -> Result<Timestamp, String>
     if text == "now" {
         return Ok(now);
     }
-    if let Some(instant) = text.strip_suffix("ago").and_then(span).map(|span| now.minus(span)) {
-        return Ok(instant);
+    if let Some(span) = text.strip_suffix("ago").or_else(|| text.strip_prefix('-')).and_then(span) {
+        return Ok(now.minus(span));
     }
-    if let Some(instant) = text.strip_prefix("in ").and_then(span).map(|span| now.plus(span)) {
-        return Ok(instant);
+    if let Some(span) = text.strip_prefix("in ").or_else(|| text.strip_prefix('+')).and_then(span) {
+        return Ok(now.plus(span));
     }
     let today = local_time(zone.0, now).ok_or(FORMS)?.date_naive();
+    if let Some((local, offset)) = with_offset(text) {
+        let found = on_the_clock(local, today).and_then(|local| offset.from_local_datetime(&local).single());
+        return Ok(Timestamp(found.ok_or(FORMS)?.timestamp_millis()));
+    }
     let local = on_the_clock(text, today).ok_or(FORMS)?;
     let found = zone.0.from_local_datetime(&local).earliest();
     let found = found
         .ok_or_else(|| format!("there is no {text} in {}: the clocks are put forward then", zone.name()))?;
     Ok(Timestamp(found.timestamp_millis()))
+}
+
+/// Takes `Z`, `+02`, `+0200` or `+02:00` off the end of a time of day.
+fn with_offset(text: &str) -> Option<(&str, FixedOffset)> {
+    let time = text.find(':')?;
+    let (local, offset) = text.split_at(time + text[time..].find(['+', '-', 'Z'])?);
+    let digits = offset[1..].replacen(':', "", 1);
+    let number = |at: usize| digits.get(at..at + 2)?.parse::<u8>().ok().map(i32::from);
+    let minutes = match (offset.starts_with('Z'), digits.len()) {
+        (true, 0) => 0,
+        (false, 2) => number(0)? * 60,
+        (false, 4) => number(0)? * 60 + number(2).filter(|minutes| *minutes < 60)?,
+        _ => return None,
+    };
+    let sign = if offset.starts_with('-') { -1 } else { 1 };
+    Some((local.trim_end(), FixedOffset::east_opt(sign * minutes * 60)?))
 }
 
 /// A day, a time of day, or both.
@@ -112,6 +141,13 @@ mod tests {
             ("tomorrow", "2026-12-18T23:00:00.000Z"),
             ("now", "2026-12-18T16:30:00.000Z"),
             ("2h ago", "2026-12-18T14:30:00.000Z"),
+            ("-2h", "2026-12-18T14:30:00.000Z"),
+            ("+2h", "2026-12-18T18:30:00.000Z"),
+            ("2026-12-18T10:00+02:00", "2026-12-18T08:00:00.000Z"),
+            ("2026-12-18 10:00+02:00", "2026-12-18T08:00:00.000Z"),
+            ("2026-12-18 10:00 +0200", "2026-12-18T08:00:00.000Z"),
+            ("2026-12-18 10:00-05", "2026-12-18T15:00:00.000Z"),
+            ("2026-12-18T10:00Z", "2026-12-18T10:00:00.000Z"),
             ("in 1h30m", "2026-12-18T18:00:00.000Z"),
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
@@ -122,6 +158,8 @@ mod tests {
             ("friday 8:00", "2026-12-25T07:00:00.000Z"),
             ("8:00", "2026-12-19T07:00:00.000Z"),
             ("in 2h", "2026-12-18T18:30:00.000Z"),
+            ("8:00 -05:00", "2026-12-19T13:00:00.000Z"),
+            ("2027-01-02T10:00+02:00", "2027-01-02T08:00:00.000Z"),
             ("tomorrow 9:00", "2026-12-19T08:00:00.000Z"),
             ("2027-01-02", "2027-01-01T23:00:00.000Z"),
         ] {
@@ -131,7 +169,18 @@ mod tests {
         assert!(next_at("mon soon", Zone(Tz::Europe__Berlin), now).is_err());
         let gap = read("2026-03-29 02:30").expect_err("it is passed over");
         assert!(gap.contains("the clocks are put forward"), "{gap}");
-        for text in ["soon", "2026-13-01", "25:00", "yesterday soon", "", "ago"] {
+        for text in [
+            "soon",
+            "2026-13-01",
+            "25:00",
+            "yesterday soon",
+            "",
+            "ago",
+            "-",
+            "10:00+2",
+            "10:00+02:75",
+            "10:00+äö",
+        ] {
             assert!(read(text).is_err(), "{text}");
         }
     }

@@ -13,62 +13,62 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
-    /// Say what runs, what failed last and why, and what comes next
+    /// Show running executions, recent failures and upcoming fires
     Status,
     Statistics(statistics::StatisticsOptions),
     Report(report::ReportOptions),
     Logs(logs::TaskLogsOptions),
     Apply(apply::ApplyCommand),
     Export(export::ExportCommand),
-    /// Create, read, change and run tasks
+    /// Create, inspect, update and run tasks
     #[command(subcommand)]
     Task(TaskCommand),
-    /// Make, read and delete calendars, which narrow the schedules of tasks
+    /// Manage calendars, which restrict when tasks run
     #[command(subcommand)]
     Calendar(calendar::CalendarCommand),
-    /// Keep what tasks need and nobody is to read
+    /// Manage secrets, such as passwords and tokens that tasks use
     #[command(subcommand)]
     Secret(secret::SecretCommand),
-    /// Disable people and programs
+    /// Disable and enable users and service accounts
     #[command(subcommand)]
     User(user::UserCommand),
-    /// Keep history that has to stay, whatever the retention says
+    /// Manage legal holds, which exempt history from retention
     #[command(subcommand)]
     LegalHold(legal_hold::LegalHoldCommand),
-    /// Have people told when tasks fail, and look after those that do
+    /// Manage notifications about task failures and other events
     #[command(subcommand)]
     Notification(notification::NotificationCommand),
-    /// Be warned by figures, such as failures or times that are unusual
+    /// Manage alert rules on metrics such as failure rates and durations
     #[command(subcommand)]
     Alert(alert::AlertCommand),
-    /// Make, read and delete pools, of which tasks hold shares while they run
+    /// Manage resource pools that running tasks share
     #[command(subcommand)]
     Pool(gate::PoolCommand),
-    /// Limit how many executions with a label, of a queue or of the tenant run at once
+    /// Limit concurrent executions by label, queue or tenant
     #[command(subcommand)]
     Limit(gate::LimitCommand),
-    /// Say how much each tenant may have
+    /// Manage tenant quotas
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Delete a tenant for good
+    /// Permanently delete a tenant
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
-    /// Look at circuit breakers, open and close them
+    /// Inspect, open and close circuit breakers
     #[command(subcommand)]
     Breaker(breaker::BreakerCommand),
-    /// Look at queues, pause and resume them
+    /// List, pause and resume queues
     #[command(subcommand)]
     Queue(breaker::QueueCommand),
-    /// Say that something happened, for the tasks that listen to it
+    /// Publish events that trigger tasks, and watch the event log
     #[command(subcommand)]
     Event(publication::EventCommand),
-    /// Look at executions, cancel, retry and hasten them
+    /// Inspect, cancel, retry and reprioritize executions
     #[command(subcommand)]
     Execution(execution::ExecutionCommand),
-    /// Look at runs of chains, cancel and retry them as wholes
+    /// Inspect, cancel and retry runs of task chains
     #[command(subcommand)]
     Run(run::RunCommand),
-    /// Look at the cluster and change its membership
+    /// Inspect the cluster and change its membership
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// List tasks

@@ -7,6 +7,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::client::{Client, Request};
+use super::completion::task_names;
 use super::document::read_json;
 use super::failure::Failure;
 use super::listing::ListOptions;
@@ -33,27 +34,27 @@ Mail needs `email.server` in the cluster's configuration. This replaces a notifi
 /// Commands on notifications.
 #[derive(Debug, Subcommand)]
 pub(super) enum NotificationCommand {
-    /// Have people told of events, or change how
+    /// Create or replace a notification
     #[command(after_long_help = PUT_EXAMPLES)]
     Put(Box<PutOptions>),
-    /// List notifications, with how many tasks fail
+    /// List notifications and their numbers of failing tasks
     List(ListOptions),
-    /// Show a notification and the tasks that fail
+    /// Show a notification and its failing tasks
     Show(NotificationName),
-    /// Send a message that says that it is a test
+    /// Send a test message
     Test(NotificationName),
-    /// Look after a failing task: nothing more is told of it until it is well again
+    /// Acknowledge a failing task: silence its notifications until it recovers
     Acknowledge {
         #[command(flatten)]
         notification: NotificationName,
-        /// The failing task, by its name or id
-        #[arg(value_name = "TASK")]
+        /// The failing task's name or id
+        #[arg(value_name = "TASK", add = task_names())]
         task: TaskRef,
-        /// Be told again from then on, if it still fails
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+        /// Resume notifications at this time if the task is still failing
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
         until: Option<Timestamp>,
     },
-    /// Tell what happened after an event once more
+    /// Resend the notifications for everything after an event
     Replay {
         #[command(flatten)]
         notification: NotificationName,
@@ -61,7 +62,7 @@ pub(super) enum NotificationCommand {
         #[arg(long, value_name = "SEQ")]
         after: u64,
     },
-    /// Delete a notification: nothing more is told by it
+    /// Delete a notification
     Delete(NotificationName),
 }
 
@@ -75,19 +76,19 @@ pub(super) struct PutOptions {
     file: Option<PathBuf>,
     #[command(flatten)]
     channel: ChannelOptions,
-    /// Tell of events of this type, such as TaskFailed
+    /// Notify about events of this type, such as TaskFailed
     #[arg(long, value_name = "TYPE")]
     event: Vec<String>,
-    /// Only of the task with this name
-    #[arg(long, value_name = "NAME")]
+    /// Only the task with this name
+    #[arg(long, value_name = "NAME", add = task_names())]
     task: Vec<String>,
-    /// Only of tasks with this label, such as team=qa
+    /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
     label: Vec<(String, String)>,
-    /// Tell when a task has failed so often in a row
+    /// Notify only after this many consecutive failures
     #[arg(long, value_name = "N")]
     after_failures: Option<u32>,
-    /// Tell only while this calendar allows it, and afterwards what happened meanwhile
+    /// Notify only when this calendar allows it; other messages are held until then
     #[arg(long, value_name = "NAME")]
     calendar: Vec<String>,
 }
@@ -96,19 +97,19 @@ pub(super) struct PutOptions {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false, id = "way", args = ["file", "email", "slack", "teams", "webhook"])]
 struct ChannelOptions {
-    /// By mail to this address
+    /// Send email to this address
     #[arg(long, value_name = "ADDRESS")]
     email: Vec<String>,
-    /// By an incoming webhook of Slack
+    /// Post to this Slack incoming webhook
     #[arg(long, value_name = "URL")]
     slack: Option<String>,
-    /// By a workflow of Microsoft Teams
+    /// Post to this Microsoft Teams workflow
     #[arg(long, value_name = "URL")]
     teams: Option<String>,
-    /// By a call of this URL with a CloudEvent
+    /// Post a CloudEvent to this URL
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
-    /// Signs what the webhook is sent, as Standard Webhooks say
+    /// Sign webhook requests with this secret, following Standard Webhooks
     #[arg(long, value_name = "TEXT", requires = "webhook")]
     secret: Option<String>,
 }

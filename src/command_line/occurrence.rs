@@ -41,22 +41,22 @@ Examples:
 /// Commands on single occurrences to come.
 #[derive(Debug, Subcommand)]
 pub(super) enum OccurrenceCommand {
-    /// Skip one coming occurrence of a task
+    /// Skip one upcoming occurrence of a task
     #[command(after_long_help = SKIP_EXAMPLES)]
     Skip(OccurrenceName),
-    /// Move one coming occurrence of a task to another time
+    /// Move one upcoming occurrence of a task to another time
     #[command(after_long_help = MOVE_EXAMPLES)]
     Move {
         #[command(flatten)]
         occurrence: OccurrenceName,
-        /// When it is to run instead
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+        /// The new time
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
         to: Timestamp,
     },
-    /// Let a skipped or moved occurrence run when its schedule says
+    /// Restore a skipped or moved occurrence to its scheduled time
     #[command(after_long_help = RESTORE_EXAMPLES)]
     Restore(OccurrenceName),
-    /// List the occurrences of a task that are skipped or moved
+    /// List a task's skipped and moved occurrences
     #[command(after_long_help = OCCURRENCES_EXAMPLES)]
     Occurrences(TaskName),
 }
@@ -66,8 +66,8 @@ pub(super) enum OccurrenceCommand {
 pub(super) struct OccurrenceName {
     #[command(flatten)]
     task: TaskName,
-    /// The occurrence's instant by the schedule, as `escapement task next` tells it
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// The occurrence's scheduled time, as shown by `escapement task next`
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     at: Timestamp,
 }
 

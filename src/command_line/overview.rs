@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::client::{Client, Request};
+use super::colour::coloured;
 use super::connection::Output;
 use super::failure::Failure;
 use super::screen::{Screen, field, items, note, optional, when};
@@ -26,6 +27,12 @@ pub(super) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let failed = client.ask(&list(&["api", "dead-letters", ""])).await?.json()?;
     let next = Request::get(["api", "scheduled-tasks", "upcoming"]).query("limit", Some(FIRES));
     let next = first_of_each(items(&client.ask(&next).await?.json()?));
+    if screen.look.is_terse {
+        let executions = items(&running).iter().chain(items(&failed));
+        let named =
+            executions.map(|execution| json!({ "id": execution["id"], "name": execution["task_name"] }));
+        return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
+    }
     if screen.output == Output::Json {
         let told = json!({ "cluster": cluster, "executions": counts, "running": running["items"], "failed": failed["items"],
                            "next": next });
@@ -40,7 +47,14 @@ pub(super) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         coming(&next, screen.zone),
     ];
     let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-    screen.text(&parts.join("\n"))
+    let page = parts.join("\n");
+    screen.text(&if screen.look.has_colours { in_colours(&page) } else { page })
+}
+
+/// Colours the titles, and the count of failures unless it is 0.
+fn in_colours(page: &str) -> String {
+    let lines = page.split_inclusive('\n');
+    lines.map(|line| if line.ends_with(" 0 failed\n") { line.to_owned() } else { coloured(line) }).collect()
 }
 
 /// The next fire of each task.
@@ -106,5 +120,11 @@ mod tests {
         let expected = "failed last\nTASK     ENDED                EXECUTION  WHY\nnightly  2026-03-01 02:00:00  7          exit code 3\n";
         assert_eq!(shown, expected);
         assert_eq!(table("running", &[], Zone(Tz::UTC), [("SINCE", "/started_at")]), "");
+    }
+
+    #[test]
+    fn only_failures_that_there_are_are_red() {
+        assert_eq!(in_colours("3 succeeded, 0 failed\n"), "3 succeeded, 0 failed\n");
+        assert_eq!(in_colours("3 succeeded, 10 failed\n\nfailed last\n").matches("\u{1b}[31m").count(), 2);
     }
 }

@@ -17,16 +17,16 @@ Examples:
 
 What it misses meanwhile is settled by its misfire policy.";
 
-/// Stop a task from firing until it is resumed, or until a time that you name
+/// Pause a task until it is resumed, or until a given time
 #[derive(Debug, Args)]
 #[command(after_long_help = PAUSE_EXAMPLES)]
 pub(super) struct PauseOptions {
     #[command(flatten)]
     task: TaskName,
-    /// It fires again by itself from then on: `mon 8:00`, `18:00`, `in 2h`, or an instant
+    /// Resume automatically at this time, such as `mon 8:00`, `18:00` or `in 2h`
     #[arg(long, value_name = "TIME", value_parser = parse_to_come)]
     until: Option<Timestamp>,
-    /// Why, for people
+    /// The reason, for the record
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
 }

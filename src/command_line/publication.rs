@@ -33,7 +33,7 @@ into the action: {\"/commit\": \"/event/payload/commit\"}.";
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) enum EventCommand {
-    /// Say that something happened: the tasks run that listen to it
+    /// Publish an event, which triggers the tasks that listen for it
     #[command(after_long_help = EXAMPLES)]
     Publish(Publication),
     Watch(WatchOptions),
@@ -42,13 +42,13 @@ pub(super) enum EventCommand {
 /// The event.
 #[derive(Debug, Args)]
 pub(super) struct Publication {
-    /// What happened
+    /// The event's name
     #[arg(value_name = "NAME")]
     name: String,
-    /// What there is to say about it: JSON, `@FILE`, or `-` for standard input
+    /// The event's payload: JSON, `@FILE`, or `-` for standard input
     #[arg(long, value_name = "JSON|@FILE|-")]
     payload: Option<String>,
-    /// Name the event yourself, so that publishing it again within an hour fires nothing twice
+    /// Idempotency key: publishing again with the same key within an hour fires nothing twice
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
 }

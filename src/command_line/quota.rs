@@ -21,20 +21,20 @@ are skipped with that reason. Whoever asks for more tasks or runs is refused.";
 /// Commands on quotas.
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {
-    /// Say what a tenant may have, in the place of what was said before
+    /// Set or replace a tenant's quota
     #[command(after_long_help = PUT_EXAMPLES)]
     Put {
-        /// The tenant, as its tokens name it
+        /// The tenant's name, as it appears in tokens
         #[arg(value_name = "TENANT")]
         tenant: String,
         #[command(flatten)]
         bounds: Bounds,
     },
-    /// List quotas, and what is used of them
+    /// List quotas and their usage
     List(ListOptions),
-    /// Let a tenant have as much as it likes again
+    /// Delete a tenant's quota
     Delete {
-        /// The tenant, as its tokens name it
+        /// The tenant's name, as it appears in tokens
         #[arg(value_name = "TENANT")]
         tenant: String,
     },
@@ -44,16 +44,16 @@ pub(super) enum QuotaCommand {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Bounds {
-    /// Tasks
+    /// Maximum number of tasks
     #[arg(long, value_name = "N")]
     tasks: Option<u32>,
-    /// Executions that begin in a minute
+    /// Maximum number of executions started per minute
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     fires_per_minute: Option<u32>,
-    /// Executions that have not ended
+    /// Maximum number of unfinished executions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     open_executions: Option<u32>,
-    /// Bytes of its events on the disk of each node
+    /// Maximum size of the tenant's events on each node, in bytes
     #[arg(long, value_name = "BYTES")]
     stored_bytes: Option<u64>,
 }

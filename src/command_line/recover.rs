@@ -36,14 +36,14 @@ For when so many disks are lost that the rest is no majority, and `remove-node` 
 copies are left, take the one with the highest last index: this command shows it before it asks. Whatever only the lost disks had is \
 lost with them. Should one of them come back, it is refused: never start it again.";
 
-/// Make a working cluster out of the one copy that is left when most disks are lost
+/// Recover a cluster from one surviving node after most disks are lost
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct RecoverCommand {
     /// The data directory of a stopped node
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

@@ -24,29 +24,29 @@ Examples:
 
 A task makes one on a schedule, and sends it by the way of a notification: the operation `report`.";
 
-/// Report on how tasks did over a while
+/// Report on task results over a period
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct ReportOptions {
-    /// How long a while
+    /// The length of the period
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
     period: Span,
-    /// Up to this instant [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// End of the period [default: now]
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
     /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
-    /// Name the tasks of which a smaller part of the runs went well, such as 0.99
+    /// List the tasks whose success rate is below this objective, such as 0.99
     #[arg(long, value_name = "PART")]
     objective: Option<f64>,
-    /// Say also who may what, who did what, and what proves it
+    /// Include permissions, user activity and audit evidence
     #[arg(long)]
     compliance: bool,
-    /// Print a page of HTML that stands by itself
+    /// Print a self-contained HTML page
     #[arg(long)]
     html: bool,
-    /// Print a line of CSV for each task
+    /// Print CSV, one line per task
     #[arg(long, conflicts_with = "html")]
     csv: bool,
 }

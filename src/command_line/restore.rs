@@ -58,24 +58,24 @@ says. An execution that was open is taken up again if its task is delivered at l
 /// What to restore, and where.
 #[derive(Debug, Args)]
 pub(super) struct RestoreCommand {
-    /// The backup
+    /// The backup file
     file: PathBuf,
     /// A new data directory, for `escapement dev`
     #[arg(long, value_name = "DIR", required_unless_present = "config", conflicts_with = "config")]
     data: Option<PathBuf>,
-    /// The configuration of the new cluster, for `escapement server`
+    /// The new cluster's configuration file, for `escapement server`
     #[arg(long, value_name = "FILE", requires = "node")]
     config: Option<PathBuf>,
-    /// The node of that configuration with which the cluster begins
+    /// The node in that configuration that starts the new cluster
     #[arg(long, value_name = "ID", requires = "config")]
     node: Option<u64>,
-    /// Only up to this sequence, or to this instant
-    #[arg(long, value_name = "SEQ|TIME", value_parser = parse_until)]
+    /// Stop at this sequence number or time
+    #[arg(long, value_name = "SEQ|TIME", value_parser = parse_until, allow_hyphen_values = true)]
     until: Option<ReplayUntil>,
-    /// The tenant whose events that sequence counts
+    /// The tenant that the sequence number refers to
     #[arg(long)]
     tenant: Option<String>,
-    /// Run what fell due since, as the misfire policies say
+    /// Catch up on fires missed since the backup, according to each task's misfire policy
     #[arg(long)]
     make_good: bool,
     #[command(flatten)]

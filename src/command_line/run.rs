@@ -27,13 +27,13 @@ a task that follows no others begins a run, which has its id; every execution te
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) enum RunCommand {
-    /// Show a run with its steps, each after those that it waits for
+    /// Show a run and its steps in dependency order
     #[command(after_long_help = EXAMPLES)]
     Show(RunName),
-    /// Stop what is open of a run, and let nothing follow in it
+    /// Cancel a run's unfinished steps and start no further ones
     #[command(after_long_help = EXAMPLES)]
     Cancel(RunName),
-    /// Let a run that has ended go on from its failed steps
+    /// Retry a finished run from its failed steps
     #[command(after_long_help = EXAMPLES)]
     Retry(RunName),
 }
@@ -41,7 +41,7 @@ pub(super) enum RunCommand {
 /// The run that is meant.
 #[derive(Debug, Args)]
 pub(super) struct RunName {
-    /// The run's id: that of the execution that began it
+    /// The run's id, which is the id of its first execution
     #[arg(value_name = "ID", value_parser = parse_execution)]
     id: ExecutionId,
 }

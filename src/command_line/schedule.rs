@@ -49,13 +49,13 @@ pub(super) enum ScheduleCommand {
     /// Show when a cron expression fires
     #[command(after_long_help = PREVIEW_EXAMPLES)]
     Preview(PreviewOptions),
-    /// Compare expressions with the instants that they should fire at
+    /// Check cron expressions against their expected fire times
     #[command(after_long_help = CHECK_EXAMPLES)]
     Check {
-        /// One JSON object a line
+        /// Test vectors, one JSON object per line
         file: PathBuf,
     },
-    /// Show how many fires the time to come will see, as a node counts them
+    /// Forecast the number of upcoming fires; needs a running node
     #[command(after_long_help = forecast::EXAMPLES)]
     Forecast(forecast::ForecastOptions),
 }
@@ -63,25 +63,25 @@ pub(super) enum ScheduleCommand {
 /// What to preview.
 #[derive(Debug, Args)]
 pub(super) struct PreviewOptions {
-    /// The expression
+    /// The cron expression
     #[arg(long, value_name = "EXPRESSION")]
     cron: String,
-    /// The IANA zone whose local time it means
+    /// The expression's IANA time zone
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     timezone: String,
-    /// Show what comes after this instant [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Show fires after this time [default: now]
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// Read the expression as Quartz does: seconds first, years last if at all, and 1 for Sunday
+    /// Use Quartz syntax: seconds first, an optional year last, and 1 for Sunday
     #[arg(long)]
     quartz: bool,
-    /// How many instants to show
+    /// Number of fire times to show
     #[arg(long, default_value = "5", value_parser = clap::value_parser!(u32).range(1..=COUNT_MAX))]
     count: u32,
-    /// What becomes of a local time that a change of clocks skips: as cron has it, none, or later by the gap
+    /// How to treat a local time that daylight saving skips: as cron does, skip it, or shift it by the gap
     #[arg(long, value_enum, default_value_t = Gap::Cron)]
     gap: Gap,
-    /// What becomes of a local time that a change of clocks repeats: as cron has it, or which of the two
+    /// How to treat a local time that daylight saving repeats: as cron does, or which of the two to use
     #[arg(long, value_enum, default_value_t = Fold::Cron)]
     fold: Fold,
 }

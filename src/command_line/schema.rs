@@ -12,7 +12,7 @@ Examples:
 The first line of a YAML file that an editor with a YAML language server is to check:
   # yaml-language-server: $schema=tasks.schema.json";
 
-/// Print a JSON Schema of the files that `apply` takes, for editors
+/// Print the JSON Schema of task files, for editors
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct SchemaCommand;

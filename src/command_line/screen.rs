@@ -32,6 +32,8 @@ pub(crate) struct Look {
     pub(crate) is_bare: bool,
     /// Whether states have colours.
     pub(crate) has_colours: bool,
+    /// Whether only the names or ids of an answer's `items` are printed.
+    pub(crate) is_terse: bool,
 }
 
 impl Screen<'_> {

@@ -30,19 +30,19 @@ a single line is not part of the value. This replaces a secret of this name; att
 /// Commands on secrets.
 #[derive(Debug, Subcommand)]
 pub(super) enum SecretCommand {
-    /// Keep a secret, or give it another value
+    /// Create a secret or change its value
     #[command(after_long_help = PUT_EXAMPLES)]
     Put {
         /// The secret's name: letters, digits, `-`, `_` and `.`
         #[arg(value_name = "NAME")]
         name: String,
-        /// The file with its value; standard input if it is left out
+        /// Read the value from this file [default: standard input]
         #[arg(short, long, value_name = "FILE")]
         file: Option<PathBuf>,
     },
     /// List secrets, without their values
     List(ListOptions),
-    /// Delete a secret: attempts of tasks that name it fail from now on
+    /// Delete a secret; tasks that use it will fail
     Delete {
         /// The secret's name
         #[arg(value_name = "NAME")]

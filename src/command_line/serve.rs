@@ -34,17 +34,17 @@ The nodes of one file form a cluster by themselves only when every listed node a
 replaces another gets a new id, starts with --join, and is added by `escapement cluster add-node`. Every key of the file \
 can be overridden by the environment: ESCAPEMENT__SECTION__KEY.";
 
-/// Run one node for development, with everything embedded and no configuration
+/// Run a single development node that needs no configuration
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_long_help = DEV_EXAMPLES)]
 pub struct DevCommand {
-    /// Where to listen; loopback only
+    /// The address to listen on; loopback only
     #[arg(long, value_name = "IP:PORT", default_value_t = listens_by_default(), value_parser = parse_listen)]
     pub listen: SocketAddr,
-    /// Where to keep everything
+    /// The data directory
     #[arg(long, value_name = "DIR", default_value = "./data")]
     pub data: PathBuf,
-    /// Listen on another than a loopback address, although any program can be run through this node
+    /// Allow a non-loopback address, even though this node can run any program
     #[arg(long)]
     pub insecure_listen: bool,
 }
@@ -53,13 +53,13 @@ pub struct DevCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_long_help = SERVER_EXAMPLES)]
 pub struct ServerCommand {
-    /// The cluster's configuration
+    /// The cluster's configuration file
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
-    /// Which of its nodes this is
+    /// This node's id in the configuration file
     #[arg(long, value_name = "ID")]
     pub node: u64,
-    /// Wait to be added to a running cluster rather than forming one
+    /// Wait to be added to a running cluster instead of forming a new one
     #[arg(long)]
     pub join: bool,
 }

@@ -30,20 +30,20 @@ Examples:
 Tasks that failed most come first, unless --sort says otherwise. TOOK is how long those took that succeeded, LATE how late the \
 fires came: 50 and 90, and 99 of 100, took and were no more. CPU is the processor time of all programs, MEMORY the most that one had.";
 
-/// Say how executions ended, how long they took and how late they came
+/// Show execution outcomes, durations and lateness
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct StatisticsOptions {
-    /// Executions for this instant or a later one [default: a day before --to]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only executions scheduled at or after this time [default: a day before --to]
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     from: Option<Timestamp>,
-    /// And for an instant before this one [default: now]
-    #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+    /// Only executions scheduled before this time [default: now]
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Option<Timestamp>,
-    /// Only of tasks with this label, such as team=qa
+    /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
-    /// Which tasks come first: those that failed most, or those whose programs used most processor time
+    /// Sort tasks by number of failures or by CPU time
     #[arg(long, value_name = "BY", value_parser = ["failures", "cpu"])]
     sort: Option<String>,
 }

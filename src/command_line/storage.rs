@@ -25,7 +25,7 @@ node first, and start it again afterwards. This takes room for another copy of t
 /// Commands on the data of a stopped node.
 #[derive(Debug, Subcommand)]
 pub(super) enum StorageCommand {
-    /// Encrypt everything that a stopped node still has in the clear
+    /// Encrypt a stopped node's remaining unencrypted data
     #[command(after_long_help = SEAL_EXAMPLES)]
     Seal(SealCommand),
 }

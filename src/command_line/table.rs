@@ -26,6 +26,11 @@ pub(super) fn fit_terminal() {
     }
 }
 
+/// Says whether a line fits the terminal; a pipe takes any.
+pub(super) fn fits(line: &str) -> bool {
+    WIDTH.get().is_none_or(|width| line.chars().count() <= *width)
+}
+
 /// How the column whose header begins with the text makes room.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Narrow {
@@ -188,8 +193,27 @@ impl Sheet {
 impl fmt::Display for Sheet {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let width = self.0.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0);
-        self.0.iter().try_for_each(|(label, value)| writeln!(formatter, "{label:<width$}{GAP}{value}"))
+        let room = WIDTH.get().map_or(usize::MAX, |all| all.saturating_sub(width + GAP.len()));
+        for (label, value) in &self.0 {
+            let labels = std::iter::once(label.as_str()).chain(std::iter::repeat(""));
+            for (label, line) in labels.zip(wrapped(value, room.max(CUT_CHARS_MIN))) {
+                writeln!(formatter, "{label:<width$}{GAP}{line}")?;
+            }
+        }
+        Ok(())
     }
+}
+
+/// Breaks a text into lines of at most `room` characters, after a comma or a blank where there is one.
+fn wrapped(mut text: &str, room: usize) -> Vec<&str> {
+    let mut lines = Vec::new();
+    while let Some((end, _)) = text.char_indices().nth(room) {
+        let (line, rest) = text.split_at(text[..end].rfind([',', ' ']).map_or(end, |at| at + 1));
+        lines.push(line.trim_end());
+        text = rest;
+    }
+    lines.push(text);
+    lines
 }
 
 /// Returns a free text short enough for a column.
@@ -281,5 +305,12 @@ mod tests {
         sheet.line("error", "");
         sheet.line("status", "running");
         assert_eq!(sheet.to_string(), "id      1\nstatus  running\n");
+    }
+
+    #[test]
+    fn a_long_value_is_broken_after_commas_and_loses_nothing() {
+        assert_eq!(wrapped(r#"{"a":1,"größe":2,"c":3}"#, 12), [r#"{"a":1,"#, r#""größe":2,"#, r#""c":3}"#]);
+        assert_eq!(wrapped("ääääää", 4), ["ääää", "ää"]);
+        assert_eq!(wrapped("a, b", usize::MAX), ["a, b"]);
     }
 }

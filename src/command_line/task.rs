@@ -16,14 +16,15 @@ use super::client::{Answer, Client, Request};
 use super::completion::task_names;
 use super::connection::Output;
 use super::definition::DefinitionOptions;
-use super::document::read_json;
+use super::document::read_task;
 use super::editing::edit;
 use super::failure::Failure;
 use super::occurrence::OccurrenceCommand;
 use super::pause::PauseOptions;
-use super::screen::{Screen, exactly_when, field, note, optional, pairs, when};
-use super::table::{Narrow, Sheet, Table, shortened, visible};
+use super::screen::{Screen, field, note, when};
+use super::table::visible;
 use super::task_ref::TaskRef;
+use super::task_view::{Names, sheet, table};
 use super::zone::Zone;
 use super::{explanation, parse_instant, ping, system, word};
 
@@ -93,15 +94,15 @@ pub(super) enum TaskCommand {
     /// Create a task
     #[command(after_long_help = CREATE_EXAMPLES)]
     Create {
-        /// Its name
+        /// The task's name
         #[arg(required_unless_present = "file")]
         name: Option<String>,
         #[command(flatten)]
         definition: Box<DefinitionOptions>,
-        /// The definition in JSON, in which options take the place of what it says; - for standard input
+        /// The definition in JSON, which other options override; - for standard input
         #[arg(short, long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Names this creation: repeated within an hour it changes nothing and answers the same
+        /// Idempotency key: repeating the command with the same key within an hour creates no second task
         #[arg(long, value_name = "KEY")]
         idempotency_key: Option<String>,
     },
@@ -111,21 +112,21 @@ pub(super) enum TaskCommand {
     /// Show a task
     #[command(after_long_help = SHOW_EXAMPLES, aliases = ["get", "describe"])]
     Show(TaskName),
-    /// Change what options name of a task, or replace its definition by a file
+    /// Change the given fields of a task, or replace its definition with a file
     #[command(after_long_help = UPDATE_EXAMPLES)]
     Update {
         #[command(flatten)]
         task: TaskName,
         #[command(flatten)]
         definition: Box<DefinitionOptions>,
-        /// The definition in JSON, in which options take the place of what it says; - for standard input
+        /// The definition in JSON, which other options override; - for standard input
         #[arg(short, long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Only if the task still has this version
+        /// Update only if the task still has this version
         #[arg(long, value_name = "VERSION")]
         if_version: Option<NonZeroU64>,
     },
-    /// Change a task in your editor (`VISUAL` or `EDITOR`)
+    /// Edit a task in your editor (`VISUAL` or `EDITOR`)
     Edit(TaskName),
     /// Delete a task; its executions stay in the history
     #[command(alias = "rm")]
@@ -134,30 +135,30 @@ pub(super) enum TaskCommand {
     #[command(after_long_help = RUN_EXAMPLES)]
     Run(TaskName),
     Pause(PauseOptions),
-    /// Let a paused task fire again; what it missed is settled by its misfire policy
+    /// Resume a paused task; its misfire policy decides about missed fires
     Resume(TaskName),
     /// Show when a task fires next
     #[command(after_long_help = NEXT_EXAMPLES)]
     Next {
         #[command(flatten)]
         task: TaskName,
-        /// How many fires to show
+        /// Number of fires to show
         #[arg(long, default_value = "5")]
         count: NonZeroU32,
     },
-    /// Say in English when a task fires, what it waits for, and why it ran at an instant or did not
+    /// Explain a task's schedule, what it is waiting for, and why it did or did not run at a given time
     #[command(after_long_help = EXPLAIN_EXAMPLES)]
     Explain {
         #[command(flatten)]
         task: TaskName,
-        /// The instant, past or to come
-        #[arg(long, value_name = "TIME", value_parser = parse_instant)]
+        /// The time to explain, past or future
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
         at: Option<Timestamp>,
-        /// How many of the next fires to show
+        /// Number of upcoming fires to show
         #[arg(long, default_value = "5")]
         count: NonZeroU32,
     },
-    /// Show where a job that runs elsewhere says that it did
+    /// Show the URLs that a job running elsewhere calls to report its runs
     #[command(after_long_help = ping::EXAMPLES)]
     Ping(TaskName),
     #[command(flatten)]
@@ -169,9 +170,9 @@ pub(super) enum TaskCommand {
 /// The task that is meant.
 #[derive(Debug, Args)]
 pub(super) struct TaskName {
-    /// The task's name, its id, or a part of the id that is enough
+    /// The task's name, its id, or a unique part of the id
     #[arg(value_name = "TASK", add = task_names())]
-    task: TaskRef,
+    pub(super) task: TaskRef,
 }
 
 /// A task that was found.
@@ -190,19 +191,19 @@ pub(super) struct ListOptions {
     /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
-    /// Only tasks of this name
+    /// Only tasks with this name
     #[arg(long)]
     name: Option<String>,
-    /// Only tasks whose name has this part, in capitals or not
+    /// Only tasks whose name contains this text, ignoring case
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
-    /// Only tasks that name this calendar
+    /// Only tasks that use this calendar
     #[arg(long, value_name = "NAME")]
     calendar: Option<String>,
-    /// How many to show at most, up to 1000
+    /// Maximum number of results, up to 1000
     #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
-    /// Where the page before ended
+    /// Continue from the cursor of the previous page
     #[arg(long)]
     cursor: Option<String>,
 }
@@ -247,7 +248,7 @@ impl TaskCommand {
             Self::Create { name, definition, file, idempotency_key } => {
                 let task = match (file, name) {
                     (Some(file), name) => {
-                        let written = read_json(&file, OF_MANY)?;
+                        let written = read_task(&file, OF_MANY)?;
                         definition.changed_task(&written, name.as_deref(), client).await?
                     }
                     (None, name) => definition.new_task(&name.unwrap_or_default(), client).await?,
@@ -257,7 +258,8 @@ impl TaskCommand {
             Self::List(options) => options.run(client, screen).await,
             Self::Show(task) => {
                 let answer = client.ask(&Request::get(task.find(client).await?.path(&[]))).await?;
-                screen.answer(&answer, sheet)
+                let names = Names::in_answer(&answer, screen.output, client).await?;
+                screen.answer(&answer, |task, zone| sheet(task, &names, zone))
             }
             Self::Update { task, definition, file, if_version } => {
                 let answer = update(client, task.find(client).await?, &definition, file, if_version).await?;
@@ -321,7 +323,7 @@ async fn update(
     if_version: Option<NonZeroU64>,
 ) -> Result<Answer, Failure> {
     let (text, read_version) = match file {
-        Some(file) => (read_json(&file, OF_MANY)?, None),
+        Some(file) => (read_task(&file, OF_MANY)?, None),
         None => {
             let read = client.ask(&Request::get(task.path(&[]))).await?;
             let version = read.json()?["version"].as_u64().and_then(NonZeroU64::new);
@@ -346,7 +348,9 @@ async fn create(
     let request = Request::post(["api", "scheduled-tasks", ""]).key(&key)?.body(task);
     let answer = client.ask(&request).await.inspect_err(|failure| {
         if failure.leaves_open() {
-            note(&format!("the task may exist: the same command with --idempotency-key {key} answers with it or creates it"));
+            note(&format!(
+                "the task may exist: repeat the command with --idempotency-key {key} to avoid a duplicate"
+            ));
         }
     })?;
     tell_warnings(&answer, screen.output)?;
@@ -401,10 +405,11 @@ impl ListOptions {
             .query("calendar", self.calendar.as_ref())
             .query("cursor", self.cursor.as_ref());
         let answer = client.ask(&request).await?;
+        let names = Names::in_answer(&answer, screen.output, client).await?;
         let narrowed = self.is_narrowed();
         screen.list(&answer, |tasks, zone| match tasks {
             [] if narrowed => "no task fits\n".into(),
-            tasks => table(tasks, zone),
+            tasks => table(tasks, &names, zone),
         })
     }
 
@@ -412,83 +417,6 @@ impl ListOptions {
         let words = [&self.label, &self.name, &self.search, &self.calendar, &self.cursor];
         self.state.is_some() || self.kind.is_some() || words.iter().any(|word| word.is_some())
     }
-}
-
-fn table(tasks: &[Value], zone: Zone) -> String {
-    if tasks.is_empty() {
-        return "no tasks; create one with `escapement task create -f task.json`\n".into();
-    }
-    let next = format!("NEXT FIRE ({})", zone.name());
-    let mut table = Table::new(["ID", "NAME", "STATE", "TRIGGER", &next, "LAST"]).narrowing(&[
-        Narrow::IdEnd("ID"),
-        Narrow::NoYear("NEXT"),
-        Narrow::Cut("TRIGGER"),
-        Narrow::Hide("TRIGGER"),
-        Narrow::Cut("NAME"),
-    ]);
-    for task in tasks {
-        table.row([
-            field(task, "/id"),
-            shortened(&field(task, "/name")),
-            field(task, "/state"),
-            shortened(&trigger(task)),
-            when(task, "/next_fire_at", zone),
-            field(task, "/last_execution/status"),
-        ]);
-    }
-    table.to_string()
-}
-
-/// Says in a few words what makes a task due.
-fn trigger(task: &Value) -> String {
-    let part = |name: &str| optional(task, &format!("/trigger/{name}"));
-    match part("type").as_str() {
-        "cron" => format!("cron {} {}", part("expression"), part("timezone")).trim_end().to_owned(),
-        "interval" => format!("every {}", part("every")),
-        "once" => format!("once at {}", part("at")),
-        "event" => format!("event {}", part("name")),
-        "after" => format!("after {}", part("condition")),
-        other => other.to_owned(),
-    }
-}
-
-fn sheet(task: &Value, zone: Zone) -> String {
-    let mut sheet = Sheet::default();
-    for name in ["id", "name", "description", "kind", "state"] {
-        sheet.line(name, optional(task, &format!("/{name}")));
-    }
-    sheet.line("paused because", optional(task, "/pause_reason"));
-    if !task["paused_until"].is_null() {
-        sheet.line("paused until", when(task, "/paused_until", zone));
-    }
-    sheet.line("trigger", trigger(task));
-    sheet.line("next fire", exactly_when(task, "/next_fire_at", zone));
-    let last = optional(task, "/last_execution/id");
-    sheet.line(
-        "last execution",
-        if last.is_empty() { last } else { format!("{last} {}", field(task, "/last_execution/status")) },
-    );
-    for name in
-        ["action", "timeout", "retry", "circuit_breaker", "misfire", "overlap", "delivery", "priority"]
-    {
-        sheet.line(name, optional(task, &format!("/{name}")));
-    }
-    sheet.line("inputs", pairs(task, "/inputs"));
-    sheet.line("resources", pairs(task, "/resources"));
-    sheet.line("calendars", optional(task, "/calendars"));
-    sheet.line("labels", pairs(task, "/labels"));
-    for (label, pointer) in [("starts", "/start_at"), ("ends", "/end_at")] {
-        sheet.line(label, exactly_when(task, pointer, zone));
-    }
-    sheet.line("runs at once", optional(task, "/max_concurrent"));
-    sheet.line("runs at most", optional(task, "/max_runs"));
-    sheet.line("pause after", optional(task, "/pause_after_failures"));
-    for name in ["tenant", "owner", "version"] {
-        sheet.line(name, optional(task, &format!("/{name}")));
-    }
-    sheet.line("created", exactly_when(task, "/created_at", zone));
-    sheet.line("updated", exactly_when(task, "/updated_at", zone));
-    sheet.to_string()
 }
 
 #[cfg(test)]

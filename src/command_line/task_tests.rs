@@ -22,13 +22,13 @@ fn a_list_shows_what_is_due_when() {
 ID                                    NAME     STATE   TRIGGER                         NEXT FIRE (Europe/Berlin)  LAST
 01900000-0000-7000-8000-000000000001  nightly  active  cron 0 2 * * 1-5 Europe/Berlin  2026-03-02 02:00:00        -
 ";
-    assert_eq!(table(&[task()], Zone(Tz::Europe__Berlin)), expected);
-    assert!(table(&[], UTC).contains("escapement task create"));
+    assert_eq!(table(&[task()], &Names::default(), Zone(Tz::Europe__Berlin)), expected);
+    assert!(table(&[], &Names::default(), UTC).contains("escapement task create"));
 }
 
 #[test]
 fn a_sheet_leaves_out_what_is_not_set() {
-    let sheet = sheet(&task(), UTC);
+    let sheet = sheet(&task(), &Names::default(), UTC);
     assert!(sheet.contains("labels     team=qa,tier=1\n"), "{sheet}");
     assert!(sheet.contains("next fire  2026-03-02 01:00:00.000 +00:00\n"), "{sheet}");
     for absent in ["description", "calendars", "runs at most", "last execution"] {

@@ -23,13 +23,13 @@ const PAGE: u32 = 1_000;
 /// Commands on tenants.
 #[derive(Debug, Subcommand)]
 pub(super) enum TenantCommand {
-    /// Delete a tenant for good, with all that it has
+    /// Permanently delete a tenant and all its data
     #[command(after_long_help = DELETE_EXAMPLES)]
     Delete {
-        /// The tenant, as its tokens name it
+        /// The tenant's name, as it appears in tokens
         #[arg(value_name = "TENANT")]
         tenant: String,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },

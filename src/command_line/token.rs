@@ -54,31 +54,31 @@ tasks with all of these labels, and nothing else.";
 /// Commands on tokens.
 #[derive(Debug, Subcommand)]
 pub(super) enum TokenCommand {
-    /// Make a token and print it
+    /// Sign a JSON Web Token and print it
     #[command(after_long_help = MINT_EXAMPLES)]
     Mint {
-        /// The cluster's key: an HS256 secret or a private key in PEM, `security.jwt_key_file` of its configuration
+        /// The cluster's signing key (`security.jwt_key_file`): an HS256 secret or a PEM private key
         #[arg(long, value_name = "FILE")]
         key_file: PathBuf,
-        /// Whom the token names
+        /// The user or service that the token identifies
         #[arg(long)]
         subject: String,
-        /// Whose tasks it opens
+        /// The tenant that the token gives access to
         #[arg(long)]
         tenant: String,
         #[command(flatten)]
         roles: RoleOptions,
-        /// How long it is good for
+        /// How long the token is valid
         #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = parse_ttl)]
         ttl: Length,
-        /// Its `iss`, where the cluster trusts one issuer (`security.issuer`)
+        /// The `iss` claim, if the cluster requires one (`security.issuer`)
         #[arg(long)]
         issuer: Option<String>,
-        /// Its `aud`, where tokens must name the cluster (`security.audience`)
+        /// The `aud` claim, if the cluster requires one (`security.audience`)
         #[arg(long)]
         audience: Option<String>,
     },
-    /// Make an API key for a program, and print it
+    /// Create an API key and print it
     #[command(after_long_help = CREATE_EXAMPLES)]
     Create {
         /// The key's name: letters, digits, `-`, `_` and `.`
@@ -86,15 +86,15 @@ pub(super) enum TokenCommand {
         name: String,
         #[command(flatten)]
         roles: RoleOptions,
-        /// How long it is good for; until it is revoked if it is left out
+        /// How long the key is valid [default: until it is revoked]
         #[arg(long, value_name = "DURATION")]
         expires: Option<String>,
         #[command(flatten)]
         limits: LimitOptions,
     },
-    /// List API keys, and when each was used last
+    /// List API keys and when each was last used
     List(ListOptions),
-    /// Revoke an API key or a token: it opens nothing any more
+    /// Revoke an API key or a token
     #[command(after_long_help = REVOKE_EXAMPLES)]
     Revoke(Revocation),
 }
@@ -102,10 +102,10 @@ pub(super) enum TokenCommand {
 /// What the bearer may do.
 #[derive(Debug, Args)]
 pub(super) struct RoleOptions {
-    /// What its bearer may do; can be given more than once
+    /// A built-in role to grant; can be repeated
     #[arg(long = "role", value_name = "ROLE", required_unless_present = "custom", value_delimiter = ',', value_parser = parse_role, add = role_names())]
     built_in: Vec<Role>,
-    /// A role that the cluster's configuration defines (`security.roles`)
+    /// A custom role from the cluster's configuration (`security.roles`)
     #[arg(long = "custom-role", value_name = "NAME", value_delimiter = ',')]
     custom: Vec<String>,
 }
@@ -127,13 +127,13 @@ impl RoleOptions {
 /// What the key is limited to.
 #[derive(Debug, Args)]
 pub(super) struct LimitOptions {
-    /// A queue from which it leases work; can be given more than once
+    /// Restrict the key to leasing from this queue; can be repeated
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
-    /// A label of the tasks that it reaches; can be given more than once
+    /// Restrict the key to tasks with this label; can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
-    /// A call that it makes, by its name in the description of the API; can be given more than once
+    /// Restrict the key to this API operation, by its OpenAPI name; can be repeated
     #[arg(long = "call", value_name = "NAME", value_delimiter = ',')]
     calls: Vec<String>,
 }
@@ -148,7 +148,7 @@ pub(super) struct Revocation {
     /// The `jti` of a JSON Web Token
     #[arg(long, value_name = "ID")]
     jti: Option<String>,
-    /// A file that holds a JSON Web Token
+    /// A file that contains a JSON Web Token
     #[arg(long, value_name = "FILE")]
     jwt: Option<PathBuf>,
 }

@@ -20,20 +20,20 @@ Tokens of ada open nothing any more, and occurrences of the tasks that she owns 
 /// Commands on users.
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Have nothing run that somebody owns, and refuse their tokens
+    /// Disable a user: refuse their tokens and stop running their tasks
     #[command(after_long_help = DISABLE_EXAMPLES)]
     Disable {
-        /// The `sub` of their tokens
+        /// The `sub` claim of the user's tokens
         #[arg(value_name = "SUBJECT")]
         subject: String,
     },
-    /// Undo that
+    /// Enable a disabled user
     Enable {
-        /// The `sub` of their tokens
+        /// The `sub` claim of the user's tokens
         #[arg(value_name = "SUBJECT")]
         subject: String,
     },
-    /// List those who are disabled
+    /// List disabled users
     Disabled(ListOptions),
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Invariant: every line that is not blank is counted once, as passed or as failed; one that cannot be read has failed.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::fs;
+use std::io::BufRead;
 use std::path::Path;
 
 use escapement_domain::task::trigger::{Dst, Syntax};
@@ -35,8 +35,14 @@ struct Tally {
 
 /// Checks a file, prints what differs, and fails if anything does.
 pub(super) fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    let opened = File::open(file).map_err(|error| Failure::file("read", file, &error))?;
-    let tally = check_lines(BufReader::new(opened), file, screen)?;
+    let bytes = fs::read(file).map_err(|error| Failure::file("read", file, &error))?;
+    // Scripts get a verdict on each line, whatever the file is.
+    if screen.output == Output::Table && is_something_else(&String::from_utf8_lossy(&bytes)) {
+        let cause = format!("{} holds no test vectors, which are JSON objects, one a line", file.display());
+        let advice = format!("if it is a crontab, `escapement import crontab {}` checks it", file.display());
+        return Err(Failure::stopped(cause).advise(advice));
+    }
+    let tally = check_lines(&bytes[..], file, screen)?;
     match screen.output {
         Output::Json => {
             screen.line(&json!({ "passed": tally.passed, "failed": tally.failed }).to_string())?
@@ -44,6 +50,12 @@ pub(super) fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure>
         Output::Table => screen.line(&format!("{} passed, {} failed", tally.passed, tally.failed))?,
     }
     if tally.failed == 0 { Ok(()) } else { Err(Failure::Told) }
+}
+
+/// Whether a text has lines, and none of them begins as a JSON object does.
+fn is_something_else(text: &str) -> bool {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    !text.is_empty() && !text.lines().any(|line| line.trim_start().starts_with('{'))
 }
 
 fn check_lines(lines: impl BufRead, file: &Path, screen: &mut Screen<'_>) -> Result<Tally, Failure> {
@@ -166,7 +178,7 @@ mod tests {
     fn a_file_with_a_difference_fails_and_closes_with_the_tally() {
         let directory = tempfile::tempdir().expect("temporary directory");
         let file = directory.path().join("vectors.jsonl");
-        std::fs::write(&file, format!("{GOOD}\n{BAD}\n")).expect("written");
+        fs::write(&file, format!("{GOOD}\n{BAD}\n")).expect("written");
         let mut out = Vec::new();
         let checked = check(
             &file,
@@ -179,5 +191,18 @@ mod tests {
         );
         assert!(matches!(checked, Err(Failure::Told)));
         assert!(String::from_utf8(out).expect("a text").ends_with("\n1 passed, 1 failed\n"));
+    }
+
+    #[test]
+    fn a_crontab_is_refused_as_a_whole() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let file = directory.path().join("crontab");
+        fs::write(&file, "# m h\n0 2 * * * test -x a || { b; }\n").expect("written");
+        let mut out = Vec::new();
+        let mut screen =
+            Screen { out: &mut out, output: Output::Table, zone: Zone(Tz::UTC), look: Default::default() };
+        let told = check(&file, &mut screen).expect_err("no vectors").told().expect("a text");
+        assert!(told.lines().count() == 2 && told.contains("escapement import crontab"), "{told}");
+        assert!(out.is_empty());
     }
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
-use escapement_domain::identifier::TaskId;
 use serde_json::Value;
 
 use super::client::{Client, Request};
+use super::completion::task_names;
 use super::connection::Output;
 use super::failure::Failure;
-use super::parse_task;
 use super::screen::{Screen, field, when};
+use super::task_ref::{TaskRef, find_any};
 
 const WATCH_EXAMPLES: &str = "\
 Examples:
@@ -29,28 +29,29 @@ const TRIES_MAX: u32 = 30;
 #[derive(Debug, Args)]
 #[command(after_long_help = WATCH_EXAMPLES)]
 pub(super) struct WatchOptions {
-    /// Only these types, with commas between them
+    /// Only these event types, separated by commas
     #[arg(long = "type", value_name = "TYPES")]
     kinds: Option<String>,
-    /// Only of this task
-    #[arg(long, value_name = "ID", value_parser = parse_task)]
-    task: Option<TaskId>,
-    /// Only of tasks with this label
+    /// Only events of this task
+    #[arg(long, value_name = "TASK", add = task_names())]
+    task: Option<TaskRef>,
+    /// Only events of tasks with this label
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
-    /// Begin after the event with this number; with what happens from now on if it is left out
+    /// Start after the event with this sequence number [default: only new events]
     #[arg(long, value_name = "SEQ")]
     after: Option<u64>,
 }
 
 impl WatchOptions {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let task = find_any(self.task.as_ref(), client).await?;
         let mut after = self.after;
         let mut tries = 0;
         loop {
             let request = Request::get(["api", "events", "stream"])
                 .query("type", self.kinds.as_ref())
-                .query("task", self.task)
+                .query("task", task)
                 .query("label", self.label.as_ref())
                 .query("after", after);
             match client.open(&request).await {

@@ -3,9 +3,24 @@
 //! A job behaves as under cron: it runs in its user's home directory, beside an earlier one that still runs, without a limit of time,
 //! and what was missed is not made good.
 
+use std::path::Path;
+
+use escapement_domain::identifier::TaskId;
+use escapement_domain::schedule::Schedule;
+use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
+use escapement_domain::timestamp::Timestamp;
 use serde_json::{Map, Value, json};
 
-use super::{Imported, UNLIMITED, name_of, put};
+use super::naming::name_of;
+use super::{Imported, UNLIMITED, put};
+
+/// Users that no program is named after.
+const USERS: [&str; 4] = ["root", "www-data", "nobody", "postgres"];
+/// Words of the shell with which a command can begin.
+const SHELL_WORDS: [&str; 12] =
+    ["cd", "command", "eval", "exec", "export", "for", "if", "set", "source", "time", "ulimit", "umask"];
+/// Where programs are that a crontab names without a path.
+const PROGRAMS: [&str; 6] = ["/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin"];
 
 /// How a crontab is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +29,7 @@ pub(crate) struct Crontab<'a> {
     pub(crate) source: &'a str,
     /// The zone that is meant where it names none.
     pub(crate) zone: &'a str,
-    /// Whether a user stands before each command.
+    /// Whether a user is known to stand before each command; otherwise the text shows it.
     pub(crate) is_of_system: bool,
 }
 
@@ -31,12 +46,17 @@ struct Surroundings {
 /// Reads a crontab.
 pub(crate) fn crontab(text: &str, options: &Crontab<'_>) -> Imported {
     let (mut imported, mut around) = (Imported::default(), Surroundings::default());
+    let is_recognised = !options.is_of_system && names_users(text);
+    if is_recognised {
+        imported.note(options.source, "read as a system crontab: each line names a user before its command");
+    }
+    let options = &Crontab { is_of_system: options.is_of_system || is_recognised, ..options.clone() };
     for (number, line) in (1..).zip(text.lines()) {
         let (line, place) = (line.trim(), format!("{}:{number}", options.source));
-        if let Some(comment) = line.strip_prefix('#') {
-            around.comment.push(comment.trim().to_owned());
-        } else if line.is_empty() {
+        if line.is_empty() || legend(line).is_some() {
             around.comment.clear();
+        } else if let Some(comment) = line.strip_prefix('#') {
+            around.comment.push(comment.trim().to_owned());
         } else if let Some((name, value)) = setting(line) {
             around.set(name, value, &place, &mut imported);
             around.comment.clear();
@@ -45,10 +65,66 @@ pub(crate) fn crontab(text: &str, options: &Crontab<'_>) -> Imported {
                 Ok(task) => imported.add(task),
                 Err(why) => imported.note(&place, why),
             }
+            if let Some(user) = suspected_user(line).filter(|_| !options.is_of_system) {
+                imported
+                    .note(&place, format!("`{user}` is taken for a program; if it is a user, add --system"));
+            }
             around.comment.clear();
         }
     }
     imported
+}
+
+/// Of a comment that only names the columns: whether a user is among them.
+fn legend(line: &str) -> Option<bool> {
+    let (fields, rest) = split(line.strip_prefix('#')?, 5)?;
+    let is_legend = fields.eq_ignore_ascii_case("m h dom mon dow")
+        || fields == "* * * * *" && rest.ends_with("command to be executed");
+    is_legend.then(|| rest.starts_with("user"))
+}
+
+/// How many fields the schedule of an entry has.
+fn schedule_fields(line: &str) -> usize {
+    if line.starts_with('@') { 1 } else { 5 }
+}
+
+/// The word after an entry's schedule if it could be a user's name, and the command that it would be followed by.
+fn possible_user(line: &str) -> Option<(String, &str)> {
+    let (word, command) = split(split(line, schedule_fields(line))?.1, 1)?;
+    let is_name = word.chars().all(|char| char.is_ascii_alphanumeric() || "_-".contains(char));
+    (is_name && !command.starts_with(['-', '>', '|', '&'])).then_some((word, command))
+}
+
+fn is_program(word: &str) -> bool {
+    SHELL_WORDS.contains(&word) || PROGRAMS.iter().any(|directory| Path::new(directory).join(word).exists())
+}
+
+/// The word after an entry's schedule, if it is more likely a user than a program.
+fn suspected_user(line: &str) -> Option<String> {
+    let (word, command) = possible_user(line)?;
+    let is_command = command.starts_with('/') || command.starts_with("cd ");
+    (USERS.contains(&word.as_str()) || is_command && !is_program(&word)).then_some(word)
+}
+
+/// Whether every entry has a user field. `mail` and `backup` are both users and programs, so it takes a sure sign, too.
+fn names_users(text: &str) -> bool {
+    let lines = || text.lines().map(str::trim);
+    let is_entry = |line: &&str| !line.starts_with('#') && setting(line).is_none();
+    let entries = lines().filter(is_entry).filter(|line| split(line, schedule_fields(line)).is_some());
+    let Some(users) = entries.map(possible_user).collect::<Option<Vec<_>>>() else { return false };
+    let has_legend = lines().any(|line| legend(line) == Some(true));
+    users.iter().any(|(user, _)| USERS.contains(&user.as_str()) || has_legend && !is_program(user))
+}
+
+/// Says why a node would refuse a schedule.
+fn check_schedule(expression: &str, zone: &str) -> Result<(), String> {
+    let (expression, timezone) = (expression.to_owned(), zone.to_owned());
+    let trigger = Trigger::Cron { expression, timezone, dst: Dst::default(), syntax: Syntax::Crontab };
+    // A crontab names no years, so any instant will do.
+    Schedule::compile(&trigger, TaskId(0), Timestamp(0)).map(drop).map_err(|error| {
+        let faults: Vec<&str> = error.faults.iter().map(|fault| fault.detail.as_str()).collect();
+        format!("not carried over: {}", faults.join("; "))
+    })
 }
 
 /// `NAME = value`, in quotes or not.
@@ -84,8 +160,8 @@ impl Surroundings {
 }
 
 fn entry(line: &str, options: &Crontab<'_>, around: &Surroundings) -> Result<Value, String> {
-    let fields = if line.starts_with('@') { 1 } else { 5 };
-    let (expression, rest) = split(line, fields).ok_or("a schedule and a command are expected")?;
+    let (expression, rest) =
+        split(line, schedule_fields(line)).ok_or("a schedule and a command are expected")?;
     if expression.eq_ignore_ascii_case("@reboot") {
         return Err(
             "@reboot has no counterpart, since a task is not of one machine: a systemd service does that"
@@ -100,6 +176,7 @@ fn entry(line: &str, options: &Crontab<'_>, around: &Surroundings) -> Result<Val
     };
     let (command, input) = unescaped(command);
     let zone = around.zone.as_deref().unwrap_or(options.zone);
+    check_schedule(&expression, zone)?;
     // Relative paths were those of the home directory.
     let line = format!("cd; {command}");
     let mut action = match &around.shell {
@@ -209,6 +286,40 @@ mod tests {
             found.notes.iter().zip(starts).all(|(note, start)| note.starts_with(start)),
             "{:?}",
             found.notes
+        );
+    }
+
+    #[test]
+    fn a_schedule_that_a_node_would_refuse_is_left_out_with_its_line() {
+        let found = read("0 1 * * * /bin/good\n61 * * * * /bin/bad\n", false);
+        assert_eq!((found.tasks.len(), found.notes.len()), (1, 1));
+        assert!(found.notes[0].starts_with("crontab:2: not carried over: "), "{:?}", found.notes);
+    }
+
+    #[test]
+    fn a_system_crontab_is_recognised_and_its_legend_describes_nothing() {
+        for (text, user) in [
+            ("# m h dom mon dow user\tcommand\n17 * * * *\tdeploy\tcd / && run-parts x\n", "deploy"),
+            (
+                "# .-- minute\n# *  *  *  *  * user-name command to be executed\n@daily root run-parts x\n",
+                "root",
+            ),
+            ("17 * * * * root cd / && run-parts x\n0 1 * * * mail /bin/y\n", "root"),
+        ] {
+            let found = read(text, false);
+            let task = &found.tasks[0];
+            assert_eq!((&task["name"], &task["action"]["user"]), (&json!("run-parts"), &json!(user)));
+            assert!(task["description"].is_null() && found.notes[0].contains("system crontab"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn a_doubtful_user_is_pointed_out_and_a_program_is_not() {
+        let found = read("0 1 * * * cd /srv && x\n0 2 * * * sh /srv/y\n0 3 * * * deploy /srv/z\n", false);
+        assert!(found.tasks.iter().all(|task| task["action"]["user"].is_null()), "{found:?}");
+        assert_eq!(
+            found.notes,
+            ["crontab:3: `deploy` is taken for a program; if it is a user, add --system"]
         );
     }
 }

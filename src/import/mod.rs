@@ -6,6 +6,7 @@ mod calendar_event;
 mod crontab;
 mod dkron;
 mod kubernetes;
+mod naming;
 mod systemd;
 
 use std::collections::BTreeSet;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 pub(crate) use self::crontab::{Crontab, crontab};
 pub(crate) use self::dkron::dkron;
 pub(crate) use self::kubernetes::kubernetes;
+pub(crate) use self::naming::{name_beside, search_terms};
 pub(crate) use self::systemd::{Unit, systemd};
 
 /// How long a job may take that was never limited: the longest that a task can have.
@@ -56,13 +58,4 @@ fn put(task: &mut Value, name: &str, value: Value) {
     if !is_empty {
         task[name] = value;
     }
-}
-
-/// A name for a command: that of the program, without its directory.
-fn name_of(command: &str) -> String {
-    let is_setting = |word: &&str| word.contains('=') && !word.starts_with(['/', '.']);
-    let program = command.split_whitespace().find(|word| !is_setting(word)).unwrap_or("job");
-    let base = program.rsplit('/').next().unwrap_or(program);
-    let name: String = base.chars().filter(|char| char.is_alphanumeric() || "-_.".contains(*char)).collect();
-    if name.is_empty() { "job".into() } else { name }
 }

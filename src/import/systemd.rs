@@ -109,6 +109,12 @@ fn triggers(settings: &Settings, zone: &str, place: &str, imported: &mut Importe
             place,
             "it fires by nothing that a task can fire by (OnBootSec and OnStartupSec are of one machine)",
         );
+        return found;
+    }
+    for name in ["OnBootSec", "OnStartupSec", "OnActiveSec", "OnClockChange", "OnTimezoneChange"] {
+        if !all(settings, "Timer", name).is_empty() {
+            imported.note(place, format!("{name} is not carried over, since it is about one machine"));
+        }
     }
     found
 }
@@ -194,5 +200,13 @@ mod tests {
         assert!(found.notes[0].starts_with("a.timer: a.service, which it starts"), "{:?}", found.notes);
         assert!(found.notes[1].starts_with("b.timer: it fires by nothing"), "{:?}", found.notes);
         assert_eq!(found.tasks[0]["trigger"], json!({ "type": "interval", "every": "90s" }));
+    }
+
+    #[test]
+    fn a_boot_trigger_beside_a_calendar_is_named() {
+        let timer = unit("a.timer", "[Timer]\nOnCalendar=daily\nOnBootSec=5min\n");
+        let found = systemd(&[timer, unit("a.service", "[Service]\nExecStart=/bin/true\n")], "UTC");
+        assert_eq!((found.tasks.len(), found.notes.len()), (1, 1));
+        assert!(found.notes[0].starts_with("a.timer: OnBootSec is not carried over"), "{:?}", found.notes);
     }
 }

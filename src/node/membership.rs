@@ -94,15 +94,34 @@ pub(super) struct NodeCluster {
 }
 
 /// The group as its leader sees it; as it is seen here, if the leader does not say.
-async fn as_the_leader_tells(
-    transport: &dyn Transport,
-    leader: NodeId,
-    here: ClusterStatus,
-) -> ClusterStatus {
-    match Question::Status.ask(transport, leader, PATIENCE).await {
-        Some(Reply::Status(told)) if told.term >= here.term => told.into(),
-        _ => here,
+async fn as_the_leader_tells(transport: &dyn Transport, node: NodeId, here: ClusterStatus) -> ClusterStatus {
+    match here.leader {
+        Some(leader) if leader == node => return here,
+        Some(leader) => match Question::Status.ask(transport, leader, PATIENCE).await {
+            Some(Reply::Status(told)) if told.term >= here.term => return told.into(),
+            _ => {}
+        },
+        None => {}
     }
+    without_this_node(transport, node, &here).await.unwrap_or(here)
+}
+
+/// The group as a leader sees it that does not count this node as a member. The log stops coming to a node that is removed,
+/// so it may never read of that itself. Only a leader is believed: a follower may not have heard yet of a node that is new.
+async fn without_this_node(
+    transport: &dyn Transport,
+    node: NodeId,
+    here: &ClusterStatus,
+) -> Option<ClusterStatus> {
+    let others = here.nodes.iter().map(|other| other.id).filter(|other| *other != node);
+    let asked = others.map(|other| async move {
+        match Question::Status.ask(transport, other, VERSION_PATIENCE).await {
+            Some(Reply::Status(told)) if told.leader == Some(other) && told.term >= here.term => Some(told),
+            _ => None,
+        }
+    });
+    let latest = join_all(asked).await.into_iter().flatten().max_by_key(|told| told.term)?;
+    latest.nodes.iter().all(|member| member.id != node).then(|| latest.into())
 }
 
 /// The version of a node's zone data; none if it does not say, as one of an older version does not.
@@ -157,6 +176,15 @@ async fn clock_ahead(
     Some(shown.0.saturating_add(half).saturating_sub(clock.now().0))
 }
 
+/// Says that this node is not among the members. One that waits to be added knows none.
+fn removal_warning(node: NodeId, members: &[NodeStatus]) -> Option<String> {
+    let others: Vec<&str> = members.iter().map(|member| member.api.as_str()).collect();
+    let is_removed = !members.is_empty() && members.iter().all(|member| member.id != node);
+    is_removed.then(|| {
+        format!("node {node} was removed from the cluster: stop it, and ask {}", others.join(" or "))
+    })
+}
+
 /// The middle one, or what lies between the two in the middle; 0 of none.
 fn median(numbers: impl Iterator<Item = i64>) -> i64 {
     let mut numbers: Vec<i64> = numbers.collect();
@@ -174,10 +202,7 @@ impl Cluster for NodeCluster {
             let Custody { node, transport, clock, .. } = &custody;
             let node = *node;
             let here = Cluster::status(&group).await;
-            let mut status = match here.leader.filter(|leader| *leader != node) {
-                Some(leader) => as_the_leader_tells(&**transport, leader, here).await,
-                None => here,
-            };
+            let mut status = as_the_leader_tells(&**transport, node, here).await;
             let asked = status.nodes.iter().map(|other| {
                 let zone_data = join(
                     zone_data(&**transport, node, other.id),
@@ -214,6 +239,7 @@ impl Cluster for NodeCluster {
             status.nodes.iter_mut().filter(led).for_each(|other| other.role = "unknown");
             status.told_by = Some(node);
             status.own_warnings = own.iter().map(|warning| format!("node {node}: {warning}")).collect();
+            status.own_warnings.extend(removal_warning(node, &status.nodes));
             status
         })
     }

@@ -30,6 +30,7 @@ mod explanation;
 mod failover;
 mod filters;
 mod fires;
+mod first_day;
 mod following;
 mod forecast;
 #[allow(dead_code, reason = "what only the tests of faults use")]

@@ -1,0 +1,148 @@
+//! Words of other tools (`get tasks`, `ls`, `rm`, `describe`), put into ours.
+//!
+//! Invariant: what means something as it was typed keeps that meaning. Only a line that is not understood is translated.
+
+use std::ffi::OsString;
+
+use clap::{CommandFactory as _, Parser as _};
+
+use super::client::{Client, Request};
+use super::failure::Failure;
+use super::node_command::NodeCommand;
+use super::screen::items;
+use super::{Command, CommandLine};
+
+/// Commands that belong to no group, and that people look for under `task`.
+const ON_TASKS: [&str; 4] = ["logs", "apply", "export", "import"];
+
+/// Returns a line in our words, if it has some of another tool.
+pub(super) fn translated(typed: &[OsString]) -> Option<Vec<OsString>> {
+    let root = CommandLine::command();
+    let first = next_word(&root, typed, 1)?;
+    let second = next_word(&root, typed, first + 1);
+    let word = |place: usize| typed[place].to_str().unwrap_or_default();
+    let mut line = typed.to_vec();
+    let Some(second) = second else {
+        (verb(word(first), false)? == "list").then_some(())?;
+        line.splice(first..=first, ["task".into(), "list".into()]);
+        return Some(line);
+    };
+    if word(first) == "task" && ON_TASKS.contains(&word(second)) {
+        line.remove(first);
+        return Some(line);
+    }
+    let has_name = next_word(&root, typed, second + 1).is_some();
+    let (noun, verb) = match verb(word(first), has_name) {
+        Some(verb) => (word(second), verb),
+        None => (word(first), verb(word(second), has_name)?),
+    };
+    let (group, command) = ours(&root, noun, verb)?;
+    (line[first], line[second]) = (group.into(), command.into());
+    Some(line)
+}
+
+/// The place of the next word behind the common options; none if another option comes first.
+fn next_word(root: &clap::Command, typed: &[OsString], mut place: usize) -> Option<usize> {
+    loop {
+        let word = typed.get(place)?.to_string_lossy();
+        if !word.starts_with('-') {
+            return Some(place);
+        }
+        let name = word.split('=').next().unwrap_or_default();
+        let option = root.get_arguments().find(|option| match name.strip_prefix("--") {
+            Some(long) => option.get_long() == Some(long),
+            None => option.get_short().is_some_and(|short| name[1..].starts_with(short)),
+        })?;
+        let is_bare = !word.contains('=') && (word.starts_with("--") || word.len() == 2);
+        let takes_next = is_bare && option.get_action().takes_values() && !option.is_require_equals_set();
+        place += 1 + usize::from(takes_next);
+    }
+}
+
+fn verb(word: &str, has_name: bool) -> Option<&'static str> {
+    match word {
+        "ls" | "list" => Some("list"),
+        "get" if !has_name => Some("list"),
+        "get" | "describe" | "show" => Some("show"),
+        "rm" | "delete" => Some("delete"),
+        _ => None,
+    }
+}
+
+/// The group that a noun stands for and its command, if it has that one.
+fn ours<'a>(root: &clap::Command, noun: &'a str, verb: &'static str) -> Option<(&'a str, &'static str)> {
+    let (group, command) = match (noun.strip_suffix('s').unwrap_or(noun), verb) {
+        ("job" | "cronjob", _) => ("task", verb),
+        ("node" | "cluster", "list") => ("cluster", "status"),
+        // Runs of chains have no list of their own.
+        ("run", "list") => ("execution", verb),
+        other => other,
+    };
+    root.find_subcommand(group)?.find_subcommand(command).map(|_| (group, command))
+}
+
+/// Takes `get tasks` and its like for a list, unless a task has that name.
+///
+/// # Errors
+/// [`Failure`], when the node does not say whether there is such a task.
+pub(super) async fn meant(command: NodeCommand, client: &Client) -> Result<NodeCommand, Failure> {
+    let NodeCommand::Get(named) = &command else { return Ok(command) };
+    let noun = named.task.to_string();
+    let line = ours(&CommandLine::command(), &noun, "list").map(|(group, list)| ["escapement", group, list]);
+    let listing = line.and_then(|line| CommandLine::try_parse_from(line).ok()?.command);
+    let Some(Command::OfNode(listing)) = listing else { return Ok(command) };
+    let request = Request::get(["api", "scheduled-tasks", ""]).query("name", Some(&noun));
+    let is_task = !items(&client.ask(&request).await?.json()?).is_empty();
+    Ok(if is_task { command } else { listing })
+}
+
+/// Names the commands of the group that a line begins with, for somebody who typed none of them.
+pub(super) fn choices(typed: &[OsString]) -> Option<String> {
+    let root = CommandLine::command();
+    let group = root.find_subcommand(&typed[next_word(&root, typed, 1)?])?;
+    let commands: Vec<&str> = group.get_subcommands().map(clap::Command::get_name).collect();
+    (!commands.is_empty())
+        .then(|| format!("The commands of `{}`: {}.", group.get_name(), commands.join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &str) -> Vec<OsString> {
+        format!("escapement {line}").split(' ').map(Into::into).collect()
+    }
+
+    #[test]
+    fn words_of_other_tools_become_ours() {
+        for (typed, expected) in [
+            ("get", "task list"),
+            ("get -o json", "task list -o json"),
+            ("get executions --status failed", "execution list --status failed"),
+            ("--address h:1 -q get pools", "--address h:1 -q pool list"),
+            ("-ojson --watch ls secrets", "-ojson --watch secret list"),
+            ("describe task nightly", "task show nightly"),
+            ("delete cronjob nightly", "task delete nightly"),
+            ("get nodes", "cluster status"),
+            ("task logs nightly -f", "logs nightly -f"),
+            ("task apply -f x", "apply -f x"),
+            ("calendar ls --limit 3", "calendar list --limit 3"),
+            ("pool get staging", "pool show staging"),
+            ("pool get -o json staging", "pool show -o json staging"),
+            ("task show", "task show"),
+            ("secret get", "secret list"),
+            ("secret rm key", "secret delete key"),
+        ] {
+            assert_eq!(translated(&words(typed)), Some(words(expected)), "{typed}");
+        }
+    }
+
+    #[test]
+    fn what_has_no_counterpart_is_answered_with_the_commands_of_its_group() {
+        for typed in ["secret get key", "token rm key", "rm", "dance", "task dance", "-", "describe"] {
+            assert_eq!(translated(&words(typed)), None, "{typed}");
+        }
+        let told = choices(&words("secret get key"));
+        assert_eq!(told.as_deref(), Some("The commands of `secret`: put, list, delete."));
+    }
+}

@@ -1,0 +1,130 @@
+//! What somebody new types at the command line, and what it says when the cluster cannot answer.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::harness::api::{Api, items};
+use crate::harness::cluster::Cluster;
+use crate::harness::development::Development;
+use crate::harness::program::{Ran, ask, command, escapement, finish};
+use crate::harness::wait::until;
+
+/// A node itself gives up after 5 s: whatever ends sooner has not waited for that.
+const NODE_PATIENCE: Duration = Duration::from_secs(5);
+
+fn typed(api: &Api, line: &str) -> Ran {
+    ask(api, &line.split(' ').collect::<Vec<_>>(), None)
+}
+
+/// What a command says that fails without waiting for the node to give up.
+#[track_caller]
+fn refused_soon(api: &Api, line: &str) -> String {
+    let begun = Instant::now();
+    let told = typed(api, line).expect(1).err;
+    assert!(begun.elapsed() < NODE_PATIENCE, "{:?}: {told}", begun.elapsed());
+    told
+}
+
+#[test]
+fn without_a_majority_commands_say_who_is_missing() {
+    let mut cluster = Cluster::start(3);
+    cluster.lead(3);
+    [1, 2].into_iter().for_each(|id| cluster.kill(id));
+    let (api, missing) = (cluster.api(3), "no majority answers: nodes 1 and 2 are missing");
+    let status = typed(&api, "cluster status").expect(0).out;
+    assert!(status.starts_with(missing), "{status}");
+    let told = refused_soon(&api, "task create a --queue q");
+    assert!(told.contains(missing) && told.contains("outcome is unknown"), "{told}");
+    assert!(!told.contains("nothing was done"), "{told}");
+    let told = refused_soon(&api, "task list");
+    assert!(told.contains(missing) && !told.contains("outcome"), "{told}");
+}
+
+#[test]
+fn a_command_outlasts_an_election() {
+    let mut cluster = Cluster::start(3);
+    let (leader, api) = (cluster.leader(), cluster.api(cluster.follower()));
+    cluster.kill(leader);
+    typed(&api, "task create a --queue q").expect(0);
+}
+
+#[test]
+fn a_node_that_removed_itself_says_so_to_every_command() {
+    let cluster = Cluster::start(3);
+    let api = cluster.api(1);
+    typed(&api, "cluster remove-node 1").expect(0);
+    let removed = "node 1 is no member of the cluster any more";
+    for line in ["task create a --queue q", "task list"] {
+        let told = refused_soon(&api, line);
+        assert!(told.contains(removed) && told.contains("--address: 127.0.0.1:"), "{told}");
+    }
+    let status = typed(&api, "cluster status").expect(0).out;
+    assert!(status.starts_with(removed) && status.contains("stop it, and ask 127.0.0.1:"), "{status}");
+}
+
+#[test]
+fn a_removed_node_says_so_under_a_new_leader_and_after_a_restart() {
+    let mut cluster = Cluster::start(3);
+    cluster.lead(2);
+    typed(&cluster.api(2), "cluster remove-node 1").expect(0);
+    typed(&cluster.api(2), "cluster transfer-leadership 3").expect(0);
+    let removed = "node 1 is no member of the cluster any more";
+    assert!(refused_soon(&cluster.api(1), "task list").contains(removed));
+    cluster.kill(1);
+    cluster.start_again(1);
+    until("it says so again", || typed(&cluster.api(1), "cluster status").out.starts_with(removed));
+}
+
+#[test]
+fn tasks_are_shown_and_found_by_names_and_in_the_words_of_other_tools() {
+    let development = Development::start();
+    let api = development.api();
+    let out = |line: &str| typed(&api, line).expect(0).out;
+    out("task create first --at +2h --queue q");
+    out("task create second --after first --queue q");
+    for line in ["task show second", "task list", "task list --name second", "get", "get tasks"] {
+        assert!(out(line).contains("after first (all_succeeded)"), "{line}");
+    }
+    assert!(out("audit export --format jsonl --task first --from -2h").contains("TaskCreated"));
+    out("pool put staging --capacity 1");
+    assert_eq!([out("pool ls -q"), out("get pools -q")], ["staging\n", "staging\n"]);
+    out("task create pools --queue q");
+    assert!(out("get pools").contains("manual"), "a task of that name comes first");
+    out("pool rm staging");
+    assert!(typed(&api, "secret get a").expect(2).err.contains("put, list, delete"));
+    assert_eq!(out("cluster status -q"), "1\n");
+
+    for option in [["create", "--after"], ["list", "--task"]] {
+        let group = if option[0] == "create" { "task" } else { "execution" };
+        let mut shell = command(&["--", "escapement", group, option[0], option[1], "fi"]);
+        shell.env("COMPLETE", "fish").env("ESCAPEMENT_ADDRESS", api.address.to_string());
+        shell.env("ESCAPEMENT_TOKEN", api.token.clone().expect("a token"));
+        assert_eq!(finish(shell, None).out.trim(), "first");
+    }
+}
+
+#[test]
+fn a_second_crontab_leaves_the_jobs_of_the_first_alone() {
+    let development = Development::start();
+    let api = development.api();
+    let import = |text: &str| ask(&api, &["import", "crontab", "-", "--apply"], Some(text)).expect(0).err;
+    let (one, two) = ("0 1 * * * /bin/echo one\n", "0 5 * * * /bin/echo two\n61 * * * * /bin/bad\n");
+    import(one);
+    let told = import(two);
+    assert!(told.contains("named `echo-2`") && told.contains("crontab:2: not carried over"), "{told}");
+    import(one);
+    import(two);
+    let tasks = items(&api.get("/api/scheduled-tasks/"));
+    let found: Vec<_> = tasks.iter().map(|task| json!([task["name"], task["version"]])).collect();
+    assert_eq!(found, [json!(["echo", 1]), json!(["echo-2", 1])]);
+}
+
+#[test]
+fn an_example_in_the_help_stays_on_one_line() {
+    let example = "  escapement task create nightly --cron '0 2 * * *' --timezone Europe/Berlin -- /usr/local/bin/backup --all";
+    for arguments in [["help", "task", "create"], ["task", "create", "-h"]] {
+        let help = escapement(&arguments).expect(0).out;
+        assert!(help.lines().any(|line| line == example), "{help}");
+    }
+}
