@@ -4,7 +4,11 @@
 //! never comes from a round that began before its question. Absent on purpose: leases. A read index
 //! costs a round trip and needs no clock.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 
@@ -18,14 +22,33 @@ type Reply = oneshot::Sender<Result<u64, NotLeading>>;
 #[derive(Clone)]
 pub(crate) struct Barrier {
     questions: mpsc::Sender<Reply>,
+    raft: Raft,
+    /// Whether this node was asked to add a member. Metrics show that only after the member may have heard of it.
+    may_have_peers: Arc<AtomicBool>,
 }
 
 impl Barrier {
     pub(crate) fn start(raft: Raft) -> Self {
         const WAITING: usize = 65_536;
         let (questions, waiting) = mpsc::channel(WAITING);
-        runtime::spawn(run(raft, waiting));
-        Self { questions }
+        runtime::spawn(run(raft.clone(), waiting));
+        Self { questions, raft, may_have_peers: Arc::default() }
+    }
+
+    /// Call it before a member is added.
+    pub(crate) fn expect_peers(&self) {
+        self.may_have_peers.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether what this node has applied is all that anybody can have seen: it is the only member, and has applied an entry of the term in
+    /// which it leads, and so everything before that. A read then needs no round.
+    pub(crate) fn is_needless(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let now = metrics.borrow_watched();
+        now.state.is_leader()
+            && now.membership_config.nodes().count() == 1
+            && now.last_applied.is_some_and(|applied| applied.leader_id.term == now.current_term)
+            && !self.may_have_peers.load(Ordering::SeqCst)
     }
 
     /// The index, if this node leads and a majority agrees that it does.

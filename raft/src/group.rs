@@ -315,6 +315,9 @@ impl Group {
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let waited = self.inner.options.request_timeout;
         let index = self.read_index().await?;
+        if *self.applied().borrow() >= index {
+            return Ok(index);
+        }
         match timeout(waited, self.wait_applied(index)).await {
             Ok(applied) => applied.map(|()| index),
             Err(_) => Err(ReadError::Behind { index, waited }),
@@ -327,6 +330,9 @@ impl Group {
     /// # Errors
     /// [`ReadError`].
     pub async fn read_index(&self) -> Result<u64, ReadError> {
+        if self.inner.barrier.is_needless() && self.inner.latch.get().is_none() {
+            return Ok(*self.applied().borrow());
+        }
         let asked = timeout(self.inner.options.request_timeout, self.ask_index()).await;
         asked.unwrap_or(Err(ReadError::NotLeader { leader: None }))
     }

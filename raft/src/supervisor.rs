@@ -5,6 +5,7 @@
 //! the core becomes a [`Failure`] with a word for the operator, and the rest of the group stops with
 //! it. Absent on purpose: restarting a core. Its process must end, and come back from its disk.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver;
@@ -60,8 +61,11 @@ impl Supervisor {
         let mut metrics = self.raft.server_metrics();
         loop {
             let now = metrics.borrow_watched().clone();
-            let members = now.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect();
+            let members: BTreeMap<_, _> =
+                now.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect();
             self.transport.learn(self.options.group, &members);
+            // A leader without peers has no heartbeats to send and no elections to hold; ticks would be most of what it does at rest.
+            self.raft.runtime_config().tick(!(now.state.is_leader() && members.len() == 1));
             let leadership = status::leadership(&now);
             self.leadership.send_if_modified(|held| std::mem::replace(held, leadership) != leadership);
             if metrics.changed().await.is_err() {

@@ -74,6 +74,9 @@ impl Service {
 
     /// Waits until this node has applied the entry at `index`.
     pub(super) async fn await_applied(&self, index: u64) -> Result<(), ServiceError> {
+        if self.parts.machine.applied() >= index {
+            return Ok(());
+        }
         let mut applied = self.parts.machine.watch_applied();
         match tokio::time::timeout(PATIENCE, applied.wait_for(|applied| *applied >= index)).await {
             Ok(Ok(_)) => Ok(()),

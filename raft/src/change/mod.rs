@@ -179,6 +179,7 @@ impl Inner {
                 }
             }
         }
+        self.barrier.expect_peers();
         let member = address.with_disk(found.disk);
         match metrics.membership_config.get_node(&node) {
             Some(known) if *known == member => Ok(()),

@@ -1,4 +1,4 @@
-//! Three nodes in memory: a network that can be cut and disks that can crash.
+//! Nodes in memory: a network that can be cut and disks that can crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,16 +43,24 @@ impl InMemory {
     }
 
     pub(crate) async fn form_with(network: MemoryNetwork, options: Options) -> Self {
-        let disks = (0..3).map(|_| MemoryDisk::new()).collect();
+        Self::form_of(3, network, options).await
+    }
+
+    pub(crate) async fn form_alone() -> Self {
+        Self::form_of(1, MemoryNetwork::new(), options()).await
+    }
+
+    async fn form_of(count: u64, network: MemoryNetwork, options: Options) -> Self {
+        let disks = (0..count).map(|_| MemoryDisk::new()).collect();
         let mut cluster = Self { network, disks, nodes: Vec::new(), options };
         let mut transports = Vec::new();
-        for id in 1..=3 {
+        for id in 1..=count {
             let (group, ledger, transport) = cluster.start(id).await;
             cluster.nodes.push((group, ledger));
             transports.push(transport);
         }
         let address = |id| (id, Address { api: format!("api-{id}"), peer: format!("node-{id}") });
-        let formation = Formation::Together((1..=3).map(address).collect());
+        let formation = Formation::Together((1..=count).map(address).collect());
         for ((group, _), transport) in cluster.nodes.iter().zip(&transports) {
             form(group, &**transport, &formation).await.unwrap();
         }

@@ -8,7 +8,7 @@ use escapement_raft::{Address, Lane, MemoryNetwork, Message, Passage, Weather};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-use crate::cluster::{eventually, options};
+use crate::cluster::{eventually, eventually_async, options};
 use crate::in_memory::InMemory;
 
 /// Runs a world of paused time on this thread, from a seed.
@@ -128,5 +128,31 @@ fn a_change_that_its_leader_left_half_made_is_finished_by_the_next_one() {
         };
         let status = tokio::time::timeout(Duration::from_secs(20), finished).await.expect("it is finished");
         assert!(status.members[&4].voter);
+    });
+}
+
+/// A sole member reads without a round and runs without ticks; both end when it gets a peer.
+#[test]
+fn a_sole_member_reads_by_itself_until_it_has_a_peer() {
+    simulate(3, async {
+        let mut cluster = InMemory::form_alone().await;
+        cluster.propose(&[0], "before").await;
+        cluster.nodes.remove(0).0.shutdown().await;
+        let (group, ledger, _transport) = cluster.start(1).await;
+        eventually_async("a read is answered", || async { group.read_barrier().await.is_ok() }).await;
+        assert!(ledger.contains("before"), "what was acknowledged before the restart");
+        sleep(Duration::from_secs(60)).await;
+        group.propose("after a rest".into()).await.unwrap();
+
+        cluster.add_disk();
+        let (second, _, _its_transport) = cluster.start(2).await;
+        let place = Address { api: "api-2".to_owned(), peer: "node-2".to_owned() };
+        group.add_learner(2, place).await.unwrap();
+        group.promote(2).await.unwrap();
+        let term = group.leadership().borrow().term;
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(second.leadership().borrow().term, term, "heartbeats keep the peer from an election");
+        cluster.network.isolate(1, [2]);
+        assert!(group.read_barrier().await.is_err(), "one of two is no majority");
     });
 }
