@@ -1,6 +1,6 @@
 //! Rows on a disk: a batch goes into the journal and the memtable, and many batches at once from there into leaves in sled.
 //!
-//! A merge goes leaf by leaf. Readers see the memtable over the leaves until it is through, and after a crash it is made again from the
+//! A merge goes in steps of many leaves. Readers see the memtable over the leaves until it is through, and after a crash it is made again from the
 //! journal. Invariant: a file of the journal is removed only when sled has synced all of it, and says so.
 //! Absent on purpose: threads, and what becomes of a failure.
 

@@ -11,7 +11,7 @@ use bincode::config;
 use escapement_actors::ports::{Cipher, Tree};
 
 use super::memtable::Batch;
-use super::record::{read_record, write_record};
+use super::record::{ADDED_BYTES, read_record, write_record};
 use super::run::Run;
 use super::syncer::Poison;
 
@@ -105,8 +105,11 @@ impl Journal {
     /// Appends a batch. It lasts after the next sync.
     pub(super) fn append(&mut self, batch: &Batch, cipher: Option<&dyn Cipher>) -> io::Result<()> {
         let named: Vec<_> = batch.iter().map(|(tree, run)| (tree.name(), run.as_bytes())).collect();
-        let content = bincode::encode_to_vec(named, config::standard()).map_err(io::Error::other)?;
-        let record = write_record(cipher, PLACE.0, PLACE.1, &content)?;
+        // A herd's batches have megabytes, and fresh memory costs more than filling it: this is the only copy.
+        let room = named.iter().map(|(_, bytes)| bytes.len() + ADDED_BYTES).sum::<usize>() + ADDED_BYTES;
+        let mut content = Vec::with_capacity(room);
+        bincode::encode_into_std_write(named, &mut content, config::standard()).map_err(io::Error::other)?;
+        let record = write_record(cipher, PLACE.0, PLACE.1, content)?;
         let length = u32::try_from(record.len()).map_err(io::Error::other)?;
         let header = [length, crc32c::crc32c(&record)].map(u32::to_le_bytes);
         self.once(|mut file| file.write_all(header.as_flattened()).and_then(|()| file.write_all(&record)))

@@ -19,8 +19,8 @@ use super::run::{Change, Run, bytes_of, merge};
 const LEAF: u8 = 12;
 /// The same for a leaf whose rows are compressed with LZ4.
 const COMPRESSED: u8 = 15;
-/// Bytes of changes after which a step ends: sled frees nothing during one.
-const STEP_BYTES: usize = 128 * 1024;
+/// Bytes of rows after which a step ends. Readers wait while one is written, and sled frees nothing meanwhile; but it writes its log out for each.
+const STEP_BYTES: usize = 512 * 1024;
 
 /// A key and its value.
 pub(super) type Row = (Vec<u8>, Vec<u8>);
@@ -44,10 +44,12 @@ pub(super) struct Leaves<'a> {
     pub(super) cipher: Option<&'a dyn Cipher>,
 }
 
-/// What takes the place of one leaf.
+/// What takes the place of some leaves.
+#[derive(Default)]
 pub(super) struct Step {
-    removed: Option<sled::IVec>,
-    leaves: Vec<(sled::IVec, sled::IVec)>,
+    batch: sled::Batch,
+    /// Bytes of the changes.
+    changed: usize,
     /// Bytes of the rows that were there before.
     pub(super) rewritten: usize,
 }
@@ -88,45 +90,57 @@ impl Leaves<'_> {
         outcome.map(|()| found)
     }
 
-    /// Takes the first changes, which concern one leaf; none if there are no more. [Apply](Self::apply) it before the next one.
+    /// Takes the first changes; none if there are no more. [Apply](Self::apply) the step before the next one is taken.
     pub(super) fn step<'c>(
         &self,
         changes: &mut Peekable<impl Iterator<Item = Change<'c>>>,
     ) -> io::Result<Option<Step>> {
-        let Some(&(key, _)) = changes.peek() else { return Ok(None) };
+        let mut step = None::<Step>;
+        while let Some(&(key, _)) = changes.peek() {
+            let step = step.get_or_insert_default();
+            self.replace_leaf(key, changes, step)?;
+            // Changes of the same leaf may be left then, which must find it as it is now.
+            if step.changed + step.rewritten >= STEP_BYTES {
+                break;
+            }
+        }
+        Ok(step)
+    }
+
+    /// Adds to a step what the next changes, which begin at `key`, make of the leaf there.
+    fn replace_leaf<'c>(
+        &self,
+        key: &[u8],
+        changes: &mut Peekable<impl Iterator<Item = Change<'c>>>,
+        step: &mut Step,
+    ) -> io::Result<()> {
         let leaf = self.leaf_of(key)?;
         let next =
             self.tree.range::<&[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next().transpose()?;
         let before =
             leaf.as_ref().map(|(first, stored)| self.open(first, stored)).transpose()?.unwrap_or_default();
         let is_appended = before.iter().next_back().is_none_or(|(last, _)| last < key);
-        let (mut taken, mut bytes) = (Vec::new(), 0);
-        while let Some(change) = changes
-            .next_if(|(key, _)| bytes < STEP_BYTES && next.as_ref().is_none_or(|(next, _)| *key < &**next))
-        {
-            bytes += bytes_of(change);
+        let mut taken = Vec::new();
+        while let Some(change) = changes.next_if(|(key, _)| {
+            step.changed < STEP_BYTES && next.as_ref().is_none_or(|(next, _)| *key < &**next)
+        }) {
+            step.changed += bytes_of(change);
             taken.push(change);
         }
         let rows: Vec<_> =
             merge(before.iter(), taken.into_iter(), false).filter(|(_, value)| value.is_some()).collect();
-        let leaves = cut(&rows, leaf_bytes(self.name), is_appended)
-            .map(|rows| Ok((rows[0].0.into(), self.seal(rows)?.into())));
-        let leaves = leaves.collect::<io::Result<_>>()?;
-        let removed =
-            leaf.map(|(first, _)| first).filter(|first| rows.first().is_none_or(|(key, _)| *key != &**first));
-        Ok(Some(Step { removed, leaves, rewritten: before.as_bytes().len() }))
+        // Of two words on one key in a batch the later one counts.
+        leaf.into_iter().for_each(|(first, _)| step.batch.remove(first));
+        for rows in cut(&rows, leaf_bytes(self.name), is_appended) {
+            step.batch.insert(rows[0].0, self.seal(rows)?);
+        }
+        step.rewritten += before.as_bytes().len();
+        Ok(())
     }
 
     /// Writes a step, which sled recovers as a whole.
     pub(super) fn apply(&self, step: Step) -> io::Result<()> {
-        if let (None, [(first, leaf)]) = (&step.removed, step.leaves.as_slice()) {
-            self.tree.insert(first, leaf)?;
-            return Ok(());
-        }
-        let mut batch = sled::Batch::default();
-        step.removed.into_iter().for_each(|first| batch.remove(first));
-        step.leaves.into_iter().for_each(|(first, leaf)| batch.insert(first, leaf));
-        Ok(self.tree.apply_batch(batch)?)
+        Ok(self.tree.apply_batch(step.batch)?)
     }
 
     /// The leaf in which a key is, if it is anywhere.
@@ -165,9 +179,10 @@ impl Leaves<'_> {
                 (shared, &key[shared..], value.unwrap_or_default())
             })
             .collect();
-        let content = bincode::encode_to_vec(packed, config::standard()).map_err(io::Error::other)?;
+        let mut content = Vec::with_capacity(2 * leaf_bytes(self.name));
+        bincode::encode_into_std_write(packed, &mut content, config::standard()).map_err(io::Error::other)?;
         let record =
-            write_record(self.cipher, self.name, rows[0].0, &lz4_flex::compress_prepend_size(&content))?;
+            write_record(self.cipher, self.name, rows[0].0, lz4_flex::compress_prepend_size(&content))?;
         Ok([&[COMPRESSED], record.as_slice()].concat())
     }
 }
@@ -273,6 +288,18 @@ mod tests {
                 assert!(tree.is_empty(), "seed {seed}");
             });
         }
+    }
+
+    #[test]
+    fn changes_of_one_leaf_may_take_several_steps() {
+        with_tree(|_, leaves| {
+            let row = |n: u32| (n.to_be_bytes().to_vec(), vec![n as u8; 1_000]);
+            let put = |n| (row(n).0, Some(row(n).1));
+            change(leaves, (0..3_000).step_by(1_000).map(put));
+            change(leaves, (0..3_000).filter(|n| n % 1_000 != 0).map(put));
+            let found = leaves.scan((&[], &[0xff]), usize::MAX, false, empty()).expect("readable");
+            assert!(found.into_iter().eq((0..3_000).map(row)));
+        });
     }
 
     /// However rows come, there are many in a leaf.

@@ -10,7 +10,7 @@ use escapement_actors::ports::{Tree, Write};
 use super::run::{Change, Run, merge};
 
 /// Bytes from which on a run is merged with no other: while it is, it takes twice its memory.
-const RUN_BYTES_MAX: usize = 4 << 20;
+const RUN_BYTES_MAX: usize = 1 << 20;
 
 /// What one write changes.
 pub(super) type Batch = Vec<(Tree, Run)>;

@@ -16,6 +16,8 @@ const VERSION: u8 = 1;
 const ENCRYPTED: u8 = 2;
 /// Bytes before the value: version and checksum.
 const HEADER_BYTES: usize = 1 + 4;
+/// More bytes than a header or encryption add to a value.
+pub(super) const ADDED_BYTES: usize = 128;
 /// How many bytes of a key an error shows.
 const KEY_BYTES_SHOWN: usize = 64;
 
@@ -68,24 +70,32 @@ fn checksum(tree: Tree, key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(sum, value)
 }
 
+fn header(tree: Tree, key: &[u8], value: &[u8]) -> [u8; HEADER_BYTES] {
+    let mut header = [VERSION; HEADER_BYTES];
+    header[1..].copy_from_slice(&checksum(tree, key, value).to_le_bytes());
+    header
+}
+
 /// What an encrypted value is bound to.
 fn context(tree: Tree, key: &[u8]) -> Vec<u8> {
     [tree.name().as_bytes(), &[0], key].concat()
 }
 
-/// Puts a value into the form in which it lies on the disk, encrypted if there is a cipher.
+/// Puts a value into the form in which it lies on the disk, encrypted if there is a cipher. That takes no other allocation if the value has
+/// room for [`ADDED_BYTES`].
 pub(super) fn write_record(
     cipher: Option<&dyn Cipher>,
     tree: Tree,
     key: &[u8],
-    value: &[u8],
+    mut value: Vec<u8>,
 ) -> io::Result<Vec<u8>> {
     let Some(cipher) = cipher.filter(|cipher| cipher.encrypts()) else {
-        return Ok(seal_record(tree, key, value));
+        value.splice(..0, header(tree, key, &value));
+        return Ok(value);
     };
-    let mut record = [&[ENCRYPTED], value].concat();
-    cipher.encrypt(None, &context(tree, key), &mut record, 1)?;
-    Ok(record)
+    value.insert(0, ENCRYPTED);
+    cipher.encrypt(None, &context(tree, key), &mut value, 1)?;
+    Ok(value)
 }
 
 /// Takes a value out of the form in which it lies on the disk, whether it is encrypted or not.
@@ -106,11 +116,7 @@ pub(super) fn read_record(
 /// Puts a value into the form in which it lies on the disk in the clear.
 #[must_use]
 pub fn seal_record(tree: Tree, key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut record = Vec::with_capacity(HEADER_BYTES + value.len());
-    record.push(VERSION);
-    record.extend_from_slice(&checksum(tree, key, value).to_le_bytes());
-    record.extend_from_slice(value);
-    record
+    [&header(tree, key, value), value].concat()
 }
 
 /// Takes a value out of the form in which it lies on the disk in the clear.
@@ -187,7 +193,7 @@ mod tests {
     fn an_encrypted_value_opens_in_its_place_alone() {
         let (keys, _) = DataKeys::fresh(&vault("a"), &Counting::default()).expect("a master key");
         let cipher = Some(&keys as &dyn Cipher);
-        let record = write_record(cipher, Tree::Executions, b"key", b"value").expect("encrypted");
+        let record = write_record(cipher, Tree::Executions, b"key", b"value".into()).expect("encrypted");
         assert!(!record.windows(5).any(|some| some == b"value"));
         assert_eq!(read_record(cipher, Tree::Executions, b"key", &record).expect("intact"), b"value");
         let clear = seal_record(Tree::Executions, b"key", b"value");
