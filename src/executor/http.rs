@@ -116,7 +116,7 @@ impl HttpExecutor {
             }
         };
         let status = *answered.get_or_init(|| response.status());
-        let retry_after = self.retry_after(response.headers());
+        let retry_after = if status.is_success() { None } else { self.retry_after(response.headers()) };
         let body = match Body::read(response, transcript).await {
             Ok(body) => body,
             Err(error) => {
@@ -253,7 +253,7 @@ fn assembled(
     let (method, url) = target_of(action)?;
     let body = body(order, action, &method, transcript);
     let headers = headers(order, action, expected, (&method, body.as_deref()), transcript)?;
-    transcript.system(format!("{method} {}", shown(&url)));
+    transcript.system([method.as_str(), &shown(&url)].join(" "));
     request(method, url, headers, body)
 }
 

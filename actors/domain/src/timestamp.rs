@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use chrono::{DateTime, Datelike as _, SecondsFormat, Timelike as _, Utc};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
@@ -107,10 +107,28 @@ impl From<Timestamp> for Stamp {
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.to_utc() {
-            Some(instant) => formatter.write_str(&instant.to_rfc3339_opts(SecondsFormat::Millis, true)),
-            None => write!(formatter, "{} ms", self.0),
+        let Some(instant) = self.to_utc() else { return write!(formatter, "{} ms", self.0) };
+        if !(Self::MIN..=Self::MAX).contains(self) {
+            return formatter.write_str(&instant.to_rfc3339_opts(SecondsFormat::Millis, true));
         }
+        // Every answer and every call has several: this takes no allocation.
+        let (instant, mut text) = (instant.naive_utc(), *b"0000-00-00T00:00:00.000Z");
+        let fields = [
+            (0..4, instant.year().unsigned_abs()),
+            (5..7, instant.month()),
+            (8..10, instant.day()),
+            (11..13, instant.hour()),
+            (14..16, instant.minute()),
+            (17..19, instant.second()),
+            (20..23, instant.nanosecond() / 1_000_000),
+        ];
+        for (place, mut number) in fields {
+            for digit in text[place].iter_mut().rev() {
+                *digit += (number % 10) as u8;
+                number /= 10;
+            }
+        }
+        formatter.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -178,6 +196,15 @@ mod tests {
     fn an_instant_is_written_with_milliseconds_in_utc() {
         let instant = Timestamp::parse("2026-03-01T02:00:00.1239+01:00").expect("valid");
         assert_eq!(instant.to_string(), "2026-03-01T01:00:00.123Z");
+    }
+
+    #[test]
+    fn instants_are_written_as_chrono_writes_them() {
+        let spread = (-1..=Timestamp::MAX.0).step_by(98_765_432_101);
+        for instant in spread.chain([0, Timestamp::MAX.0, Timestamp::MAX.0 + 1]).map(Timestamp) {
+            let expected = instant.to_utc().expect("in range").to_rfc3339_opts(SecondsFormat::Millis, true);
+            assert_eq!(instant.to_string(), expected);
+        }
     }
 
     #[test]

@@ -231,7 +231,7 @@ impl DispatcherActor {
                 AttemptOutcome::Failed(Failure::new("this node has no executor for the action"))
             }
             (Work::Order(order), Some(executor)) => {
-                self.run(tenant, token, *order, executor, ctx);
+                self.run(tenant, token, order, executor, ctx);
                 return;
             }
         };
@@ -261,7 +261,7 @@ impl DispatcherActor {
         &mut self,
         tenant: TenantId,
         token: u64,
-        order: AttemptOrder,
+        order: Box<AttemptOrder>,
         executor: std::sync::Arc<dyn Executor>,
         ctx: &mut Context<Self>,
     ) {

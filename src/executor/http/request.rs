@@ -2,6 +2,9 @@
 //!
 //! Absent on purpose: the connection, and whether the target may be called.
 
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -12,6 +15,7 @@ use hyper::Request;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
+use url::Position;
 
 use super::super::callbacks::Expected;
 use super::super::items;
@@ -22,6 +26,20 @@ use crate::telemetry::traceparent;
 const USER_AGENT: &str = concat!("escapement/", env!("CARGO_PKG_VERSION"));
 /// Headers that are added to those of a task.
 const OWN_HEADERS_MAX: usize = 16;
+/// What every call says of its attempt.
+static OF_ATTEMPT: [HeaderName; 7] = [
+    HeaderName::from_static("idempotency-key"),
+    HeaderName::from_static("escapement-task-id"),
+    HeaderName::from_static("escapement-execution-id"),
+    HeaderName::from_static("escapement-attempt"),
+    HeaderName::from_static("escapement-scheduled-at"),
+    HeaderName::from_static("escapement-fencing-token"),
+    HeaderName::from_static("traceparent"),
+];
+/// Room for their values.
+const OF_ATTEMPT_BYTES: usize = 256;
+const OWNER: HeaderName = HeaderName::from_static("escapement-owner");
+const REQUESTED_BY: HeaderName = HeaderName::from_static("escapement-requested-by");
 /// What a header cannot have, and what marks it there.
 const IN_HEADER: AsciiSet = CONTROLS.add(b'%');
 /// Headers that the connection needs; a task cannot set them.
@@ -53,9 +71,7 @@ pub(super) fn server_of(action: &HttpAction) -> &str {
 
 /// A URL without what may be secret in it: user, password, query and fragment.
 pub(super) fn shown(url: &Url) -> String {
-    let host = url.host_str().unwrap_or_default();
-    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{}://{host}{port}{}", url.scheme(), url.path())
+    [&url[..Position::BeforeUsername], &url[Position::BeforeHost..Position::AfterPath]].concat()
 }
 
 /// Puts a request together. Who is named in its URL is told as every client tells it, unless a header does.
@@ -125,8 +141,26 @@ fn declares_json(action: &HttpAction) -> bool {
 }
 
 /// A text as a header can have it: what is not printable ASCII, and `%`, percent-encoded.
-fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, &IN_HEADER).to_string()
+fn encoded(text: &str) -> Cow<'_, str> {
+    utf8_percent_encode(text, &IN_HEADER).into()
+}
+
+/// Adds the headers [`OF_ATTEMPT`], whose values share one allocation.
+fn put_attempt(order: &AttemptOrder, headers: &mut HeaderMap) -> Result<(), String> {
+    let AttemptOrder { execution, task, attempt, scheduled_at, fencing_token, .. } = order;
+    let parent = traceparent(&order.correlation_id, *execution, *attempt);
+    let mut lines = String::with_capacity(OF_ATTEMPT_BYTES);
+    // Writing into a string does not fail.
+    let _ = write!(
+        lines,
+        "{execution}\n{task}\n{execution}\n{attempt}\n{scheduled_at}\n{fencing_token}\n{parent}"
+    );
+    let lines = Bytes::from(lines);
+    for (name, line) in OF_ATTEMPT.iter().zip(lines.split(|byte| *byte == b'\n')) {
+        let value = HeaderValue::from_maybe_shared(lines.slice_ref(line));
+        headers.insert(name, value.map_err(|_| format!("the header {name} cannot be sent"))?);
+    }
+    Ok(())
 }
 
 /// The headers of an attempt: the task's, then the scheduler's own, which win.
@@ -137,22 +171,11 @@ pub(super) fn headers(
     (method, body): (&Method, Option<&str>),
     transcript: &Transcript,
 ) -> Result<HeaderMap, String> {
-    let own = [
-        ("idempotency-key", order.execution.to_string()),
-        ("escapement-task-id", order.task.to_string()),
-        ("escapement-execution-id", order.execution.to_string()),
-        ("escapement-attempt", order.attempt.to_string()),
-        ("escapement-scheduled-at", order.scheduled_at.to_string()),
-        ("escapement-fencing-token", order.fencing_token.to_string()),
-        ("traceparent", traceparent(&order.correlation_id, order.execution, order.attempt)),
-    ];
-    let people =
-        [("escapement-owner", Some(&order.owner)), ("escapement-requested-by", order.requested_by.as_ref())];
+    let people = [(OWNER, Some(&order.owner)), (REQUESTED_BY, order.requested_by.as_ref())];
     let mut headers = HeaderMap::with_capacity(OWN_HEADERS_MAX + action.headers.len());
     for (name, value) in &action.headers {
         let name: HeaderName = name.parse().map_err(|_| format!("`{name}` is not the name of a header"))?;
-        let is_own =
-            own.iter().any(|(own, _)| *own == name.as_str()) || name.as_str().starts_with("escapement-");
+        let is_own = OF_ATTEMPT.contains(&name) || name.as_str().starts_with("escapement-");
         let is_connection = CONNECTION_HEADERS.contains(&name) || name.as_str().starts_with("proxy-");
         if is_own || is_connection {
             transcript.system(format!("the task's header {name} is not sent: the scheduler sets it"));
@@ -175,7 +198,8 @@ pub(super) fn headers(
             ("escapement-callback-url", expected.url()),
         ]
     });
-    for (name, value) in own.into_iter().chain(later.into_iter().flatten()) {
+    put_attempt(order, &mut headers)?;
+    for (name, value) in later.into_iter().flatten() {
         let value = HeaderValue::from_str(&value).map_err(|_| format!("the header {name} cannot be sent"))?;
         headers.insert(HeaderName::from_static(name), value);
     }
@@ -183,8 +207,8 @@ pub(super) fn headers(
         // Subjects are any text; a header is not.
         let value = person
             .filter(|person| !person.is_empty())
-            .and_then(|person| HeaderValue::try_from(encoded(person)).ok());
-        value.into_iter().for_each(|value| drop(headers.insert(HeaderName::from_static(name), value)));
+            .and_then(|person| HeaderValue::from_str(&encoded(person)).ok());
+        value.into_iter().for_each(|value| drop(headers.insert(&name, value)));
     }
     Ok(headers)
 }

@@ -38,6 +38,11 @@ impl Executor for TracedExecutor {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
+        // Calls log nothing above that level, and a span costs about a twentieth of one.
+        let is_quiet = matches!(order.action, Action::Http(_)) && !tracing::enabled!(tracing::Level::DEBUG);
+        if is_quiet && !self.spans.are_wanted() {
+            return self.executor.run(order, output, cancel);
+        }
         let lines = tracing::info_span!(
             "attempt",
             correlation_id = order.correlation_id,
