@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use escapement_domain::answer::Answer;
 use escapement_domain::codec::CodecError;
-use escapement_domain::command::Command;
+use escapement_domain::command::{Command, Request};
+use escapement_domain::limits::GRANTS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::snapshot::{Snapshot, SnapshotError};
@@ -24,7 +25,7 @@ pub struct Applied {
     /// The entry's index in the log.
     pub index: u64,
     /// Its records, in order; empty when it changed nothing.
-    pub records: Arc<[Record]>,
+    pub records: Arc<Vec<Record>>,
     /// Whether the state was replaced by a snapshot at `index`: what was derived from earlier records may have a gap.
     pub restored: bool,
 }
@@ -66,6 +67,18 @@ pub struct ForeignEntry {
     pub error: CodecError,
 }
 
+/// How many records a command usually leads to. They are large: a list that grows copies them again and again.
+fn usual_records(command: &Command) -> usize {
+    match &command.request {
+        // Some are granted at once.
+        Request::Fire(items) => items.len() + items.len().min(GRANTS_PER_COMMAND_MAX),
+        // Each end makes room for another attempt.
+        Request::Report(report) => 2 * report.results.len() + 1,
+        Request::CreateTasks(tasks) => tasks.len() + 1,
+        _ => 2,
+    }
+}
+
 impl Machine {
     /// Applies the commands of one committed entry, in order, and answers each.
     ///
@@ -82,7 +95,7 @@ impl Machine {
         }) {
             return Err(ForeignEntry { index, error });
         }
-        let mut records = Vec::new();
+        let mut records = Vec::with_capacity(commands.iter().flatten().map(usual_records).sum());
         let mut state = self.state.write();
         let answers = commands
             .into_iter()
@@ -205,7 +218,7 @@ impl Machine {
 mod tests {
     use escapement_domain::answer::Rejection;
     use escapement_domain::codec::VERSION;
-    use escapement_domain::command::{Command, Offers, Origin, Programs, Request};
+    use escapement_domain::command::{Offers, Origin, Programs};
     use escapement_domain::identifier::{Incarnation, NodeId};
     use escapement_domain::timestamp::Timestamp;
 

@@ -70,7 +70,7 @@ pub(super) async fn count_outcomes(machine: Arc<Machine>, metrics: Metrics) {
     drop(machine);
     while let Some(applied) = entries.recv().await {
         if metrics.is_leader.get() == 1 {
-            for Record { event, .. } in &*applied.records {
+            for Record { event, .. } in applied.records.iter() {
                 outcome(event).into_iter().for_each(|outcome| metrics.execution_ended(outcome));
                 if let Some(ended) = ended(event) {
                     metrics.attempt_ended(ended.finished_at.since(ended.started_at).into(), ended.usage);

@@ -399,10 +399,7 @@ impl ExecutionRow {
             error: None,
             usage: None,
         };
-        if self.attempts.is_empty() {
-            // Most executions have one, and a herd has as many rows in memory.
-            self.attempts.reserve_exact(1);
-        }
+        // Most executions have one, and a herd has as many rows in memory.
         self.attempts.reserve_exact(1);
         self.attempts.push(attempt);
     }

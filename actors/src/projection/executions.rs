@@ -26,7 +26,7 @@ use crate::ports::{Storage, Tree, Write};
 type Key = (TenantId, ExecutionId);
 
 /// Ticks for which the first write of an open execution is deferred: a minute.
-const DEFERRED_TICKS: u64 = 1_200;
+const DEFERRED_TICKS: u64 = 240;
 
 /// Executions that are open, or that the storage does not have as they are.
 #[derive(Debug, Default)]
@@ -119,11 +119,11 @@ impl Executions {
         }
         let Some(execution) = record.event.execution() else { return Ok(None) };
         let key = (record.header.tenant, execution);
-        let made = ExecutionRow::made_by(record);
+        let mut made = ExecutionRow::made_by(record);
         let reopens = matches!(record.event, Event::TaskReopened { .. });
-        if let Some(row) = made.as_ref().filter(|_| !reopens) {
-            self.begin(row.clone(), record.header.sequence);
-            let (scheduled_at, after) = (row.scheduled_at, Brief::of(row));
+        if let Some(row) = made.take_if(|_| !reopens) {
+            let (scheduled_at, after) = (row.scheduled_at, Brief::of(&row));
+            self.begin(row, record.header.sequence);
             return Ok(Some(Moved { scheduled_at, before: None, after }));
         }
         let mut slot = match self.open.entry(key) {

@@ -38,6 +38,7 @@ mod rewriting;
 mod statistics;
 mod streams;
 mod summaries;
+mod writing;
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,6 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::record::{ChainHead, Record};
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
@@ -24,24 +23,25 @@ use super::event_log::{Appended, FetchError, LogFlush};
 use super::executions::Flush;
 use super::failure::{Failure, FetchFault};
 use super::models::{Models, ModelsFlush};
-use super::output::OutputJob;
+use super::writing::write;
 use crate::machine::Applied;
-use crate::ports::{FileJob, Files, Storage, Write};
 
 /// How often the pipeline looks at what is to be written.
-const TICK: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(250);
 /// Records that are written at the next tick; fewer wait for [`TICKS_TO_FLUSH`], since each write syncs.
 const FLUSH_SOON: usize = 4_096;
 /// Records that are written at once.
 const FLUSH_NOW: usize = 8_192;
 /// Ticks after which everything is written.
-const TICKS_TO_FLUSH: u64 = 10;
+const TICKS_TO_FLUSH: u64 = 2;
 /// Ticks after which what was written is synced.
-const TICKS_TO_SYNC: u64 = 20;
+const TICKS_TO_SYNC: u64 = 4;
 /// Ticks to wait after a fetch that brought nothing.
-const TICKS_TO_FETCH: u64 = 4;
+const TICKS_TO_FETCH: u64 = 1;
 /// Entries that are folded before the pipeline looks at anything else.
 const ENTRIES_AT_ONCE: usize = 64;
+/// Records that are folded before other actors get their turn.
+const FOLDED_AT_ONCE: usize = 64;
 /// Records that are folded between two pauses while the models are built again.
 const REBUILT_AT_ONCE: usize = 1_024;
 
@@ -160,11 +160,7 @@ impl Runner {
                     if count == 0 {
                         return self.finish().await;
                     }
-                    // Actors on this thread go first: the log works on what they propose while this folds.
-                    tokio::task::yield_now().await;
-                    for applied in entries.drain(..) {
-                        self.fold(&applied)?;
-                    }
+                    self.fold_in_slices(entries.drain(..)).await?;
                     self.publish();
                 }
             }
@@ -205,7 +201,31 @@ impl Runner {
         Ok(true)
     }
 
-    fn fold(&mut self, applied: &Applied) -> Result<(), Failure> {
+    /// Lets the actors on this thread go first, again and again: attempts wait for them, and nobody waits long for this.
+    async fn fold_in_slices(&mut self, entries: impl Iterator<Item = Applied>) -> Result<(), Failure> {
+        let mut folded = FOLDED_AT_ONCE;
+        for applied in entries {
+            for records in applied.records.chunks(FOLDED_AT_ONCE) {
+                if folded >= FOLDED_AT_ONCE {
+                    tokio::task::yield_now().await;
+                    folded = 0;
+                }
+                self.fold(records)?;
+                folded += records.len();
+            }
+            self.end_entry(&applied)?;
+        }
+        Ok(())
+    }
+
+    fn fold(&mut self, records: &[Record]) -> Result<(), Failure> {
+        let core = self.core.clone();
+        let mut models = core.models.write();
+        records.iter().try_for_each(|record| self.take(record, &mut models))
+    }
+
+    /// Notes that the records of an entry are folded. One that replaced the state has none.
+    fn end_entry(&mut self, applied: &Applied) -> Result<(), Failure> {
         let core = self.core.clone();
         if applied.restored {
             let (index, heads) = core.machine.read(|replica| {
@@ -214,11 +234,6 @@ impl Runner {
             });
             self.catch_up.expect(index, heads);
         }
-        let mut models = core.models.write();
-        for record in applied.records.iter() {
-            self.take(record, &mut models)?;
-        }
-        drop(models);
         self.seen = applied.index;
         self.heard += applied.records.len() as u64;
         self.catch_up.check(self.seen, &core.log)?;
@@ -352,7 +367,8 @@ impl Runner {
     /// Folds what has come, writes everything, and syncs it.
     async fn finish(&mut self) -> Result<(), Failure> {
         while let Ok(applied) = self.entries.try_recv() {
-            self.fold(&applied)?;
+            self.fold(&applied.records)?;
+            self.end_entry(&applied)?;
         }
         self.publish();
         self.write_all(Flush::Everything).await?;
@@ -459,27 +475,6 @@ impl Runner {
         }
         self.catch_up.close(tenant, &core.log)
     }
-}
-
-/// Writes what belongs into files, and when that lasts, the rows that rest on it.
-async fn write(
-    files: Arc<dyn Files>,
-    storage: Arc<dyn Storage>,
-    (records, output): (Option<FileJob>, Option<OutputJob>),
-    mut batch: Vec<Write>,
-) -> Result<(), Failure> {
-    if records.is_some() || output.is_some() {
-        let rows = Arc::<Mutex<Vec<Write>>>::default();
-        let found = rows.clone();
-        let job = move || {
-            records.map_or(Ok(()), |records| records())?;
-            *found.lock() = output.map_or(Ok(Vec::new()), |output| output())?;
-            Ok(())
-        };
-        files.behind(Box::new(job)).await.map_err(Failure::Files)?;
-        batch.append(&mut rows.lock());
-    }
-    if batch.is_empty() { Ok(()) } else { storage.write_behind(batch).await.map_err(Failure::from) }
 }
 
 /// Waits for a future that may be there, takes it away when it has ended, and returns its outcome and what belongs to it.

@@ -31,7 +31,7 @@ pub async fn trace_executions(machine: Arc<Machine>, spans: Spans, metrics: Metr
             following.open = machine.read(open_in);
         }
         let leads = metrics.is_leader.get() == 1;
-        for record in &*applied.records {
+        for record in applied.records.iter() {
             let told = following.hear(record);
             for ended in told.into_iter().flatten().filter(|_| leads) {
                 spans.tell(|| {
