@@ -1,7 +1,8 @@
 //! Calls on tasks.
 
 use actix_web::HttpResponse;
-use actix_web::http::header::{ETAG, LOCATION};
+use actix_web::error::JsonPayloadError;
+use actix_web::http::header::{ContentType, ETAG, LOCATION};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Kind;
 use escapement_domain::task::state::PauseTerms;
@@ -26,11 +27,18 @@ use crate::task_document::{self, State, TaskDefinition};
 const COUNT_DEFAULT: u64 = 5;
 /// Instants that `next` tells at most.
 const COUNT_MAX: u64 = 1_000;
+/// Bytes that most tasks fit into as JSON.
+const TASK_BYTES: usize = 1_536;
 
 pub(super) type Answer = Result<HttpResponse, Problem>;
 
 pub(super) fn task_answer(mut response: actix_web::HttpResponseBuilder, task: TaskView) -> HttpResponse {
-    response.insert_header((ETAG, format!("\"{}\"", task.version))).json(Task::from(task))
+    response.insert_header((ETAG, format!("\"{}\"", task.version))).content_type(ContentType::json());
+    let mut body = Vec::with_capacity(TASK_BYTES);
+    match serde_json::to_writer(&mut body, &Task::from(task)) {
+        Ok(()) => response.body(body),
+        Err(error) => HttpResponse::from_error(JsonPayloadError::Serialize(error)),
+    }
 }
 
 /// Creates a task.

@@ -3,6 +3,7 @@
 //! Invariant: a field that nobody asked for is a fault, so that what is allowed is exactly what is read. `null` counts as
 //! left out.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -15,6 +16,8 @@ use crate::duration;
 
 /// Faults of one document that are told; what comes after them is not.
 const FAULTS_MAX: usize = 200;
+/// Fields that most objects may have at most.
+const KNOWN_USUAL: usize = 32;
 /// What an instant is.
 const INSTANT: &str = "an RFC 3339 instant such as 2026-03-01T02:00:00Z";
 
@@ -68,7 +71,7 @@ pub(crate) struct Field<'a> {
 /// The fields of an object that were not read yet.
 pub(crate) struct Fields<'a> {
     pointer: String,
-    entries: BTreeMap<String, Node<'a>>,
+    entries: BTreeMap<Cow<'a, str>, Node<'a>>,
     known: Vec<&'static str>,
 }
 
@@ -82,14 +85,14 @@ impl<'a> Field<'a> {
     }
 
     pub(crate) fn object(&self, faults: &mut Faults) -> Option<Fields<'a>> {
-        let Some(entries) = self.node.entries() else {
+        let Some(entries) = self.node.borrowed_entries() else {
             self.wanted("an object", faults);
             return None;
         };
         Some(Fields {
             pointer: self.pointer.clone(),
             entries: entries.into_iter().collect(),
-            known: Vec::new(),
+            known: Vec::with_capacity(KNOWN_USUAL),
         })
     }
 
@@ -260,7 +263,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn take(&mut self, name: &'static str) -> Option<Field<'a>> {
         self.known.push(name);
         let node = self.entries.remove(name)?;
-        (node.shape() != Shape::Null).then(|| Field::new(node, format!("{}/{name}", self.pointer)))
+        (node.shape() != Shape::Null).then(|| Field::new(node, [&self.pointer, "/", name].concat()))
     }
 
     /// Takes a field that must be there.

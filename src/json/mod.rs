@@ -7,6 +7,7 @@
 mod fields;
 mod nearest;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -159,8 +160,11 @@ impl<'a> Node<'a> {
     /// The fields in the order of the text, if it is an object.
     #[must_use]
     pub fn entries(self) -> Option<Vec<(String, Node<'a>)>> {
-        let Entries(entries) = self.read(Shape::Object)?;
-        Some(entries)
+        Some(self.borrowed_entries()?.into_iter().map(|(key, node)| (key.into_owned(), node)).collect())
+    }
+
+    fn borrowed_entries(self) -> Option<Vec<(Cow<'a, str>, Node<'a>)>> {
+        self.read(Shape::Object).map(|Entries(entries)| entries)
     }
 
     /// The text without insignificant white space.
@@ -189,7 +193,7 @@ impl<'a> Node<'a> {
                 element.write(into, sorted);
             }
             into.push(']');
-        } else if let Some(mut entries) = self.entries() {
+        } else if let Some(mut entries) = self.borrowed_entries() {
             if sorted {
                 entries.sort_by(|left, right| left.0.cmp(&right.0));
             }
@@ -198,7 +202,10 @@ impl<'a> Node<'a> {
                 if index > 0 {
                     into.push(',');
                 }
-                into.push_str(&quoted(&key));
+                match key {
+                    Cow::Borrowed(plain) => into.extend(["\"", plain, "\""]),
+                    Cow::Owned(escaped) => into.push_str(&quoted(&escaped)),
+                }
                 into.push(':');
                 value.write(into, sorted);
             }
@@ -218,8 +225,12 @@ fn quoted(text: &str) -> String {
     serde_json::to_string(text).unwrap_or_default()
 }
 
+/// The name of a field: a part of the text, unless it has escapes.
+#[derive(Deserialize)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
 /// The fields of an object in the order of the text.
-struct Entries<'a>(Vec<(String, Node<'a>)>);
+struct Entries<'a>(Vec<(Cow<'a, str>, Node<'a>)>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Entries<'a> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -233,7 +244,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Entries<'a> {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut entries = Vec::new();
-                while let Some((key, value)) = map.next_entry::<String, &'de RawValue>()? {
+                while let Some((Key(key), value)) = map.next_entry::<_, &'de RawValue>()? {
                     entries.push((key, Node(value)));
                 }
                 Ok(Entries(entries))
@@ -323,13 +334,13 @@ impl<'de> Visitor<'de> for Walk<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let inner = self.deeper()?;
         let mut keys = BTreeSet::new();
-        while let Some(key) = map.next_key::<String>()? {
+        while let Some(Key(key)) = map.next_key()? {
             if keys.contains(&key) {
                 let shown: String = key.chars().take(KEY_CHARS_SHOWN).collect();
-                self.fault.replace(Some(vec![key]));
+                self.fault.replace(Some(vec![key.into_owned()]));
                 return Err(A::Error::custom(format!("the key `{shown}` appears twice in one object")));
             }
-            map.next_value_seed(inner).inspect_err(|_| self.step(|| key.clone()))?;
+            map.next_value_seed(inner).inspect_err(|_| self.step(|| key.to_string()))?;
             keys.insert(key);
         }
         Ok(())

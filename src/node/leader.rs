@@ -53,28 +53,28 @@ impl LeaderFinder {
     }
 
     /// Asks whoever leads, until somebody answers or `patience` is over.
-    async fn ask<T>(
+    async fn ask<A: Clone, T>(
         mut self,
-        question: Question,
+        (asked, question): (A, impl Fn(A) -> Question),
         patience: Duration,
-        here: impl Fn(&dyn Leader) -> BoxFuture<'static, Result<T, SubmitError>>,
+        here: impl Fn(&dyn Leader, A) -> BoxFuture<'static, Result<T, SubmitError>>,
         read: impl Fn(Reply) -> Option<Result<T, SubmitError>>,
     ) -> Result<T, SubmitError> {
         let deadline = self.clock.monotonic() + patience;
-        let bytes = Bytes::from(question.encode());
         let mut may_be_committed = false;
         loop {
             let left = deadline.saturating_sub(self.clock.monotonic());
             let now = *self.leadership.borrow_and_update();
-            let asked = match (now.leader, self.here.get()) {
+            let answer = match (now.leader, self.here.get()) {
                 _ if left.is_zero() => None,
-                (Some(leader), Some(own)) if leader == self.node => Some(here(&**own).await),
+                (Some(leader), Some(own)) if leader == self.node => Some(here(&**own, asked.clone()).await),
                 (Some(leader), _) if leader != self.node => {
-                    Some(self.ask_peer(leader, &bytes, left, &read).await)
+                    let bytes = Bytes::from(question(asked.clone()).encode());
+                    Some(self.ask_peer(leader, bytes, left, &read).await)
                 }
                 _ => None,
             };
-            match asked {
+            match answer {
                 Some(Err(SubmitError::NotLeader { .. })) | None => {}
                 Some(Err(SubmitError::Unknown)) => may_be_committed = true,
                 // A refusal now says nothing of what was asked before.
@@ -97,11 +97,11 @@ impl LeaderFinder {
     async fn ask_peer<T>(
         &self,
         leader: NodeId,
-        bytes: &Bytes,
+        bytes: Bytes,
         left: Duration,
         read: &impl Fn(Reply) -> Option<Result<T, SubmitError>>,
     ) -> Result<T, SubmitError> {
-        match self.transport.request(leader.0, bytes.clone(), left).await {
+        match self.transport.request(leader.0, bytes, left).await {
             Ok(reply) => Reply::decode(&reply).ok().and_then(read).unwrap_or(Err(SubmitError::Unknown)),
             Err(TransportError::Busy { .. }) => Err(SubmitError::Busy),
             Err(TransportError::Unreachable { .. } | TransportError::Refused { .. }) => {
@@ -121,21 +121,21 @@ impl LeaderFinder {
 
 impl Leader for LeaderFinder {
     fn submit(&self, submission: Submission) -> BoxFuture<'static, Result<Answer, SubmitError>> {
-        let question = Question::Submit(Box::new(submission.clone()));
-        let here = move |leader: &dyn Leader| leader.submit(submission.clone());
-        Box::pin(self.clone().ask(question, PATIENCE, here, answer_of))
+        let question = |submission| Question::Submit(Box::new(submission));
+        let here = |leader: &dyn Leader, submission| leader.submit(submission);
+        Box::pin(self.clone().ask((submission, question), PATIENCE, here, answer_of))
     }
 
     fn report(&self, report: Report) -> BoxFuture<'static, Result<Answer, SubmitError>> {
-        let question = Question::Report(report.clone());
-        let here = move |leader: &dyn Leader| leader.report(report.clone());
-        Box::pin(self.clone().ask(question, PATIENCE, here, answer_of))
+        let here = |leader: &dyn Leader, report| leader.report(report);
+        Box::pin(self.clone().ask((report, Question::Report), PATIENCE, here, answer_of))
     }
 
     fn renew(&self, renewal: Renewal) -> BoxFuture<'static, Result<Renewed, SubmitError>> {
-        let question = Question::Renew(renewal.clone(), self.witness.evidence());
+        let asked = (renewal, self.witness.evidence());
+        let question = |(renewal, evidence)| Question::Renew(renewal, evidence);
         let witness = self.witness.clone();
-        let here = move |leader: &dyn Leader| leader.renew(renewal.clone());
+        let here = |leader: &dyn Leader, (renewal, _)| leader.renew(renewal);
         let read = move |reply| match reply {
             Reply::Renewed(renewed) => Some(renewed),
             Reply::Diverged(found) => {
@@ -144,17 +144,16 @@ impl Leader for LeaderFinder {
             }
             _ => None,
         };
-        Box::pin(self.clone().ask(question, RENEWAL_PATIENCE, here, read))
+        Box::pin(self.clone().ask((asked, question), RENEWAL_PATIENCE, here, read))
     }
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<Heard, SubmitError>> {
-        let question = Question::Heartbeat(heartbeat.clone());
-        let here = move |leader: &dyn Leader| leader.heartbeat(heartbeat.clone());
+        let here = |leader: &dyn Leader, heartbeat| leader.heartbeat(heartbeat);
         let read = |reply| match reply {
             Reply::Heard(heard) => Some(heard),
             _ => None,
         };
-        Box::pin(self.clone().ask(question, RENEWAL_PATIENCE, here, read))
+        Box::pin(self.clone().ask((heartbeat, Question::Heartbeat), RENEWAL_PATIENCE, here, read))
     }
 }
 

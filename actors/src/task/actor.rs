@@ -68,7 +68,12 @@ impl Handler<Carry> for TaskActor {
     }
 }
 
-async fn carry(proposer: Proposer, task: TaskId, submission: Submission) -> Result<Answer, SubmitError> {
+/// Carries out what is about one task.
+pub(super) async fn carry(
+    proposer: Proposer,
+    task: TaskId,
+    submission: Submission,
+) -> Result<Answer, SubmitError> {
     let Submission { client, intent } = submission;
     if let Some(answer) = quick(&proposer, &client, &intent) {
         return Ok(answer);

@@ -164,9 +164,8 @@ impl Handler<Submit> for FrontActor {
     type Result = ();
 
     fn handle(&mut self, submit: Submit, ctx: &mut Self::Context) {
-        let leadership = *self.parts.log.leadership().borrow();
-        if !leadership.leading {
-            refuse(submit, SubmitError::NotLeader { leader: leadership.leader });
+        if let Err(error) = self.proposer.leads() {
+            refuse(submit, error);
             return;
         }
         match submit.submission.intent.task() {

@@ -1,6 +1,6 @@
 //! Where clients' commands meet: on the leader, one actor for each task in motion.
 //!
-//! A [`Front`] takes submissions from any thread. What is about one task goes to that task's actor, which is activated on
+//! A [`Front`] takes submissions from any thread. What is about an existing task goes to that task's actor, which is activated on
 //! demand and carries one command at a time; what waits behind it is bounded. What is about many tasks is
 //! prepared beside the actors. The proposer's part is done here: stamping, compiling schedules, computing the first
 //! instant, settling what is overdue under the old definition before a new one.
@@ -29,10 +29,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use self::actor::carry;
 pub use self::changing::rehearse;
 use self::front::{FrontActor, Submit};
-use self::proposing::Proposer;
-use crate::intent::{Submission, SubmitError};
+use self::proposing::{Proposer, carry_unless_answered};
+use crate::intent::{Intent, Submission, SubmitError};
 use crate::keeper::Kept;
 use crate::machine::Machine;
 use crate::ports::{Clock, Log, Observer};
@@ -92,6 +93,18 @@ impl Front {
     /// # Errors
     /// [`SubmitError`], which says what the caller should do.
     pub fn submit(&self, submission: Submission) -> BoxFuture<'static, Result<Answer, SubmitError>> {
+        if let Intent::CreateTask(draft) = &submission.intent {
+            // Nobody knows its id yet, so nothing can come between: it needs no actor, and no way through their thread.
+            let (proposer, task) = (self.proposer.clone(), draft.task);
+            return async move {
+                proposer.leads()?;
+                carry_unless_answered(&proposer, submission, |submission| {
+                    carry(proposer.clone(), task, submission)
+                })
+                .await
+            }
+            .boxed();
+        }
         let (reply, answer) = oneshot::channel();
         let sent = self.kept.address().try_send(Submit { submission, reply });
         async move {

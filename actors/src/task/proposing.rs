@@ -41,6 +41,12 @@ impl Proposer {
         &self.machine
     }
 
+    /// Refuses unless this node leads.
+    pub(super) fn leads(&self) -> Result<(), SubmitError> {
+        let leadership = *self.log.leadership().borrow();
+        if leadership.leading { Ok(()) } else { Err(SubmitError::NotLeader { leader: leadership.leader }) }
+    }
+
     /// The instant to stamp, never before what was logged.
     pub(super) fn stamp(&self) -> Result<Stamp, SubmitError> {
         self.clocks.stamp(self.machine.read(Replica::log_time))

@@ -194,6 +194,10 @@ fn an_idle_actor_is_passivated() {
         let cast = Cast::new(1, &[]);
         cast.create(7, noop(every(3_600))).await;
         let front = &cast.nodes[&1].front;
+        assert_eq!(front.in_motion(), 0, "a create needs no actor");
+        let resumed =
+            cast.submit(1, Intent::OfTask(TaskId(7), Request::ResumeTask { task: TaskId(7) })).await;
+        assert!(resumed.is_ok());
         assert_eq!(front.in_motion(), 1);
         tokio::time::sleep(Duration::from_secs(20)).await;
         assert_eq!(front.in_motion(), 1);

@@ -36,6 +36,8 @@ pub(super) struct BloomIndex {
 }
 
 const PHASE_BITS: u8 = 2;
+/// Bits of a `char`.
+const LETTER_BITS: u32 = 21;
 /// Hexadecimal digits of an id.
 const ID_DIGITS: u32 = 32;
 /// The factor of Fibonacci hashing: it spreads neighbouring numbers.
@@ -45,12 +47,18 @@ const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
 fn sequences(text: &str) -> u128 {
     // A sigma at the end of a word is written another way.
     let plain = |letter| if letter == 'ς' { 'σ' } else { letter };
-    let letters: Vec<char> = text.chars().flat_map(char::to_lowercase).map(plain).collect();
-    let bit = |some: &[char]| {
-        let all = some.iter().fold(0, |sum, letter| sum << 21 | u64::from(u32::from(*letter)));
-        1 << (all.wrapping_mul(SPREAD) >> 57)
-    };
-    letters.windows(2).chain(letters.windows(3)).map(bit).fold(0, |bits: u128, bit: u128| bits | bit)
+    let bit = |sequence: u64| 1_u128 << (sequence.wrapping_mul(SPREAD) >> 57);
+    let (mut bits, mut last_three) = (0, 0_u64);
+    for (before, letter) in text.chars().flat_map(char::to_lowercase).map(plain).enumerate() {
+        last_three = (last_three << LETTER_BITS | u64::from(letter)) & ((1 << (3 * LETTER_BITS)) - 1);
+        if before >= 1 {
+            bits |= bit(last_three & ((1 << (2 * LETTER_BITS)) - 1));
+        }
+        if before >= 2 {
+            bits |= bit(last_three);
+        }
+    }
+    bits
 }
 
 fn bit_of(text: &str) -> u32 {
