@@ -45,7 +45,7 @@ Examples:
   escapement token create --name ci --role editor --expires 90d
   escapement token create --name dashboard --role viewer > dashboard.key
   escapement token create --name suites --role operator --queue suites --label team=qa
-  escapement token create --name deploy --role editor --call put_task_by_name,plan_task_by_name
+  escapement token create --name deploy --role editor --call apply_tasks,plan_task_by_name,get_task_by_name
 
 A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this command line. It is shown once, \
 acts as `key:NAME`, and opens nothing any more once it is revoked. With --queue or --label it leases from these queues and reaches the \
