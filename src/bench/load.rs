@@ -11,6 +11,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::session::Session;
 use super::statistics::figure;
 use crate::command_line::client::{Client, Request};
 use crate::command_line::connection::Connection;
@@ -32,6 +33,8 @@ const CREATION_MIN: Duration = Duration::from_secs(5);
 /// The nodes, asked in turn.
 pub(super) struct Load {
     clients: Vec<Client>,
+    /// The same nodes, if the bench started them.
+    own: Vec<Connection>,
     turn: AtomicUsize,
 }
 
@@ -67,7 +70,21 @@ impl Load {
     /// Connects to nodes.
     pub(super) fn new(connections: Vec<Connection>) -> Result<Self, Failure> {
         let clients = connections.iter().map(Client::new).collect::<Result<_, _>>()?;
-        Ok(Self { clients, turn: AtomicUsize::new(0) })
+        Ok(Self { clients, own: Vec::new(), turn: AtomicUsize::new(0) })
+    }
+
+    /// Connects to nodes that the bench started.
+    pub(super) fn of_own(connections: Vec<Connection>) -> Result<Self, Failure> {
+        Ok(Self { own: connections.clone(), ..Self::new(connections)? })
+    }
+
+    /// Opens a connection to the next node.
+    pub(super) async fn session(&self) -> Result<Session, Failure> {
+        let next = self.turn.fetch_add(1, Ordering::Relaxed) % self.clients.len();
+        match self.own.get(next) {
+            Some(connection) => Session::plain(connection).await,
+            None => Ok(Session::Full(self.clients[next].clone())),
+        }
     }
 
     /// Returns the next node's client.

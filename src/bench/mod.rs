@@ -5,6 +5,7 @@
 //! Invariants: every loop is bounded; nothing but loopback is contacted unless an address is given; a run that finds an
 //! occurrence lost, doubled or early fails. Absent on purpose: knowledge of the nodes' insides; it is a client.
 
+mod clients;
 mod creates;
 mod failover;
 mod fires;
@@ -15,8 +16,10 @@ mod load;
 mod memory;
 mod nodes;
 mod programs;
+mod reads;
 mod report;
 mod running;
+mod session;
 mod statistics;
 mod storage;
 
@@ -49,6 +52,7 @@ const EXAMPLES: &str = "\
 Examples:
   escapement bench fires --tasks 100000
   escapement bench creates --nodes 3 --clients 64
+  escapement bench reads --clients 64
   escapement bench lateness --rate 1000 --seconds 30
   escapement bench memory --tasks 1000000
   escapement bench restart --tasks 1000000
@@ -123,6 +127,8 @@ enum Bench {
     Idle,
     /// Disk usage per execution at a steady rate, by kind of data
     Storage,
+    /// Throughput of linearizable reads of one task over many connections
+    Reads,
 }
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
@@ -193,7 +199,7 @@ impl BenchCommand {
         let limit = Limit::measure(nodes.directory()).await?;
         note(&format!("starting {} node(s) in {}", self.nodes, nodes.directory().display()));
         nodes.start().await?;
-        let load = Load::new(nodes.connections()?)?;
+        let load = Load::of_own(nodes.connections()?)?;
         self.measure_on(&load, Some(&mut nodes), Some(limit)).await
     }
 
@@ -209,6 +215,7 @@ impl BenchCommand {
         match self.bench {
             Bench::Fires => fires::measure(load, self.tasks, &mut report).await?,
             Bench::Creates => creates::measure(load, self.clients, self.seconds, &mut report).await?,
+            Bench::Reads => reads::measure(load, self.clients, self.seconds, &mut report).await?,
             Bench::Lateness => lateness::measure(load, self.rate, self.seconds, &mut report).await?,
             Bench::Storage => storage::measure(load, self.rate, self.seconds, &mut report).await?,
             Bench::Running => running::measure(load, self.tasks, own.as_deref(), &mut report).await?,

@@ -9,9 +9,7 @@ use super::document::Section;
 use super::fault::Faults;
 use super::sections::Reader;
 use super::value::Entry;
-use crate::http::{IdentityProvider, is_safe};
-use crate::security::{CustomRoles, OpenId, Role, TenantOf};
-use crate::text;
+use crate::security::{CustomRoles, OpenId, Role, TenantOf, is_safe};
 
 /// How long people stay signed in, unless the configuration says.
 const SESSION: Duration = Duration::from_secs(8 * 60 * 60);
@@ -44,18 +42,19 @@ pub enum OidcError {
     Client(#[from] reqwest::Error),
 }
 
+#[cfg(feature = "oidc")]
 impl OidcConfig {
     /// Makes the way to the provider, which is not asked yet.
     ///
     /// # Errors
     /// [`OidcError`].
-    pub fn load(&self) -> Result<IdentityProvider, OidcError> {
+    pub fn load(&self) -> Result<crate::http::IdentityProvider, OidcError> {
         let secret = self.client_secret_file.as_ref().map(|path| {
-            let read = std::fs::File::open(path).and_then(text::read);
+            let read = std::fs::File::open(path).and_then(crate::text::read);
             read.map(|text| text.trim().to_owned())
                 .map_err(|source| OidcError::Secret { path: path.clone(), source })
         });
-        Ok(IdentityProvider::new(self.open_id.clone(), secret.transpose()?)?)
+        Ok(crate::http::IdentityProvider::new(self.open_id.clone(), secret.transpose()?)?)
     }
 }
 
@@ -79,6 +78,13 @@ pub(super) fn read(
     ];
     if !KEYS.iter().any(|key| section.get(key).is_some()) {
         return None;
+    }
+    if !cfg!(feature = "oidc") {
+        faults.add(
+            &section.place,
+            section.key("issuer"),
+            "needs a program that was built with `--features oidc`",
+        );
     }
     if !signs {
         let problem = "needs security.jwt_key_file, a key that signs: whoever signs in gets a token by it";

@@ -12,9 +12,8 @@ use super::fault::Faults;
 use super::sections::Reader;
 use super::value::Entry;
 use super::{KeySource, MasterKeySource};
-use crate::http::is_safe;
 use crate::json::guess;
-use crate::security::{CustomRole, CustomRoles, Permission, Role, Trusted};
+use crate::security::{CustomRole, CustomRoles, Permission, Role, Trusted, is_safe};
 
 /// Where the keys for tokens are: in one place.
 pub(super) fn keys(section: &Section, directory: &Path, faults: &mut Faults) -> Option<KeySource> {

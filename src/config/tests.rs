@@ -393,6 +393,7 @@ fn events_are_kept_as_long_as_executions_at_least() {
 }
 
 #[test]
+#[cfg(feature = "oidc")]
 fn an_identity_provider_is_named_with_what_its_claims_mean() {
     let section = |keys: &str| {
         with(&format!("[oidc]\nissuer = \"https://id.example\"\nclient_id = \"escapement\"\n{keys}"))

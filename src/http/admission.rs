@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use super::dashboard::{self, OnceLink};
 use super::problem::Problem;
 use super::routes;
-use crate::security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Person, Principal, TokenError, bearer};
+use crate::security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, TokenError, bearer};
 use crate::service::{Deed, Service};
 use crate::telemetry::CorrelationId;
 
@@ -46,6 +46,7 @@ pub(super) struct Admission {
     keys: Keys,
     wrong: Limiter<IpAddr>,
     /// Each has an identity provider asked.
+    #[cfg(feature = "oidc")]
     sign_ins: Limiter<IpAddr>,
     /// By tenant and subject.
     each: Option<Limiter<(String, String)>>,
@@ -99,6 +100,7 @@ impl Admission {
             service: service.clone(),
             keys,
             wrong: Limiter::new(Quota::per_minute(WRONG_TOKENS), service),
+            #[cfg(feature = "oidc")]
             sign_ins: Limiter::new(Quota::per_minute(WRONG_TOKENS), service),
             each: requests_per_second.map(|most| Limiter::new(Quota::per_second(most), service)),
             noted: Mutex::default(),
@@ -177,13 +179,14 @@ impl Admission {
     }
 
     /// Makes a token for somebody whom an identity provider knows.
+    #[cfg(feature = "oidc")]
     pub(super) fn welcome_person(
         &self,
-        person: &Person,
+        person: &crate::security::Person,
         session: Duration,
         request: &HttpRequest,
     ) -> Result<String, Problem> {
-        let Person { subject, tenant, roles } = person;
+        let crate::security::Person { subject, tenant, roles } = person;
         let token = self.keys.mint(subject, tenant, roles, session, self.service.now());
         let token = token.map_err(|error| Problem::forbidden(error.to_string()))?;
         self.welcome(&token, SignIn::IdentityProvider, request)?;
@@ -191,6 +194,7 @@ impl Admission {
     }
 
     /// Counts a step of a sign-in by an identity provider, of which an address may make so many.
+    #[cfg(feature = "oidc")]
     pub(super) fn count_sign_in(&self, request: &HttpRequest) -> Result<(), Problem> {
         let counted = self.sign_ins.count(&address_of(request));
         counted.map_err(|wait| Problem::too_often("too many sign-ins came from this address", wait))

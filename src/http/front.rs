@@ -4,6 +4,7 @@
 //! Invariant: what is not named as open needs a token, a path that does not exist included. Reports on attempts are let
 //! through without one to their handlers, which demand the lease token of the attempt then.
 
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -19,7 +20,6 @@ use actix_web::{Error, HttpMessage as _, HttpRequest, web};
 use super::admission::Admission;
 use super::dashboard::OpenPages;
 use super::elsewhere::{self, Elsewhere};
-use super::identity_provider::IdentityProvider;
 use super::limited_keys;
 use super::problem::Problem;
 use super::routes;
@@ -28,6 +28,7 @@ use crate::service::Service;
 use crate::telemetry::{Asked, CorrelationId, HttpLabels, Metrics, Spans, StatusClass};
 
 pub(super) const CORRELATION_ID: HeaderName = HeaderName::from_static("x-correlation-id");
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// What every worker of the server shares.
 pub(super) struct Shared {
@@ -41,10 +42,19 @@ pub(super) struct Shared {
     /// The pages that listen for changes.
     pub(super) open_pages: OpenPages,
     /// By whom people can be signed in.
-    pub(super) identity_provider: Option<IdentityProvider>,
+    #[cfg(feature = "oidc")]
+    pub(super) identity_provider: Option<super::IdentityProvider>,
 }
 
 impl Shared {
+    /// The name of the identity provider by which people can be signed in.
+    pub(super) fn provider_name(&self) -> Option<&str> {
+        #[cfg(feature = "oidc")]
+        return self.identity_provider.as_ref().map(|provider| provider.name());
+        #[cfg(not(feature = "oidc"))]
+        None
+    }
+
     /// This site as the client calls it.
     pub(super) fn site(&self, request: &HttpRequest) -> String {
         let info = request.connection_info();
@@ -76,15 +86,13 @@ pub(super) async fn front_door(
         return Ok(request.into_response(actix_web::HttpResponse::InternalServerError().finish()));
     };
     let began = shared.service.clock().monotonic();
-    let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
-    let correlation = CorrelationId::of_request(
-        header("traceparent"),
-        header(CORRELATION_ID.as_str()),
-        shared.service.entropy(),
-    );
+    let header = |name: HeaderName| request.headers().get(name).and_then(|value| value.to_str().ok());
+    let traceparent = header(TRACEPARENT);
+    let correlation =
+        CorrelationId::of_request(traceparent, header(CORRELATION_ID), shared.service.entropy());
     let traced = Asked::begin(
         &shared.spans,
-        header("traceparent"),
+        traceparent,
         !request.method().is_safe(),
         (shared.service.entropy(), shared.service.now()),
     );
@@ -158,12 +166,12 @@ fn tell(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId) {
 fn bring_into_form(request: &mut ServiceRequest) {
     let path = request.uri().path();
     let unversioned = match path.strip_prefix("/api/v1") {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("/api{rest}"),
-        _ => path.to_owned(),
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => Cow::Owned(format!("/api{rest}")),
+        _ => Cow::Borrowed(path),
     };
     let trimmed = match unversioned.strip_suffix('/') {
         Some(trimmed) if !trimmed.is_empty() => trimmed,
-        _ => unversioned.as_str(),
+        _ => &unversioned,
     };
     if trimmed == path {
         return;

@@ -18,7 +18,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
 use crate::keepalive::patient;
-use crate::security::{CustomRoles, KEY_BYTES_MAX, Keys, OpenId, Person, PersonError, TokenError};
+use crate::security::{CustomRoles, KEY_BYTES_MAX, Keys, OpenId, Person, PersonError, TokenError, is_safe};
 use crate::service::Service;
 
 /// How long the provider may take to answer.
@@ -221,16 +221,6 @@ impl IdentityProvider {
     }
 }
 
-/// Whether nobody on the way can change what is read at this address: over TLS, or on this machine.
-pub(crate) fn is_safe(url: &Url) -> bool {
-    let is_here = match url.host_str() {
-        Some("localhost" | "[::1]") => true,
-        Some(host) => host.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| ip.is_loopback()),
-        None => false,
-    };
-    url.scheme() == "https" || url.scheme() == "http" && is_here
-}
-
 async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, SignInError> {
     let text = fetch(request.header(ACCEPT, "application/json")).await?;
     serde_json::from_slice(&text).map_err(|error| SignInError::Provider(format!("its answer: {error}")))
@@ -263,14 +253,5 @@ mod tests {
         for other in ["", "a", "a.b", "a.b.c.d", "..", "a..c"] {
             assert_eq!(Attempt::read(other), None, "{other}");
         }
-    }
-
-    #[test]
-    fn only_what_nobody_can_change_on_the_way_is_read() {
-        let safe = |url: &str| is_safe(&url.parse().expect("a URL"));
-        assert!(safe("https://id.example/x") && safe("http://127.0.0.1:8080/") && safe("http://localhost/"));
-        assert!(
-            !safe("http://id.example/") && !safe("ftp://127.0.0.1/") && !safe("http://127.0.0.1.id.example/")
-        );
     }
 }

@@ -26,6 +26,7 @@ mod executions;
 mod following;
 mod front;
 mod gates;
+#[cfg(feature = "oidc")]
 mod identity_provider;
 mod leasing;
 mod legal_holds;
@@ -58,8 +59,8 @@ use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, HttpResponseBuilder};
 
 pub use dashboard::OnceLink;
+#[cfg(feature = "oidc")]
 pub use identity_provider::IdentityProvider;
-pub(crate) use identity_provider::is_safe;
 pub use openapi::tasks_schema;
 pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve};
 

@@ -24,7 +24,6 @@ use super::connection::Connection;
 use super::dashboard::{OnceLink, OpenPages};
 use super::elsewhere::Elsewhere;
 use super::front::{CORRELATION_ID, Shared, front_door};
-use super::identity_provider::IdentityProvider;
 use super::request::IDEMPOTENCY_KEY;
 use super::routes;
 use crate::security::{Keys, TlsError};
@@ -62,7 +61,8 @@ pub struct ServeOptions {
     /// Hears of requests that are traced.
     pub spans: Spans,
     /// By whom people can be signed in to the dashboard.
-    pub identity_provider: Option<IdentityProvider>,
+    #[cfg(feature = "oidc")]
+    pub identity_provider: Option<super::IdentityProvider>,
 }
 
 impl Default for ServeOptions {
@@ -76,6 +76,7 @@ impl Default for ServeOptions {
             once: None,
             authorities: None,
             spans: Spans::default(),
+            #[cfg(feature = "oidc")]
             identity_provider: None,
         }
     }
@@ -157,7 +158,7 @@ pub fn serve(
     metrics: Metrics,
     options: ServeOptions,
 ) -> Result<ServerHandle, ServeError> {
-    let ServeOptions { workers, origins, tls, spans, identity_provider, .. } = options;
+    let ServeOptions { workers, origins, tls, spans, .. } = options;
     let admission = Admission::new(&service, keys, options.requests_per_second, options.once);
     let elsewhere = Elsewhere::new(options.authorities.filter(|_| tls.is_some()).as_deref())?;
     let over_tls = tls.is_some();
@@ -170,7 +171,8 @@ pub fn serve(
         elsewhere,
         over_tls,
         open_pages: OpenPages::default(),
-        identity_provider,
+        #[cfg(feature = "oidc")]
+        identity_provider: options.identity_provider,
     });
     let tls = tls.map(|mut tls| {
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

@@ -34,7 +34,7 @@ use super::retention::{EventRetention, Retention};
 use super::run_error::{RunError, system, unheard};
 use super::service_manager::{tell_ready, tell_stopping};
 use super::surroundings::surroundings;
-use crate::config::{Config, EmailConfig, MasterKeySource, NodeConfig, NodeTls, OidcConfig};
+use crate::config::{Config, EmailConfig, MasterKeySource, NodeConfig, NodeTls};
 use crate::executor::{keep_files_private, take_all_descriptors};
 use crate::http::{self, OnceLink, ServeError, ServeOptions};
 use crate::security::{DataKeys, Keys, Role, Vault, create_secret, random_secret, serving, write_secret};
@@ -314,7 +314,8 @@ fn serve_options(config: &Config, tls: &NodeTls, once: Option<OnceLink>) -> Resu
         tls: tls.api.as_ref().map(serving).transpose()?,
         authorities: config.tls.peers.as_ref().map(|peers| peers.authorities.clone()),
         spans: Spans::default(),
-        identity_provider: config.oidc.as_ref().map(OidcConfig::load).transpose()?,
+        #[cfg(feature = "oidc")]
+        identity_provider: config.oidc.as_ref().map(crate::config::OidcConfig::load).transpose()?,
     })
 }
 

@@ -5,6 +5,7 @@
 //! without an expiry, a tenant or a subject is refused; no error tells a client more than what it can mend.
 //! Absent on purpose: HTTP, and where keys come from beyond a file.
 
+mod address;
 mod api_key;
 mod cluster_key;
 mod code;
@@ -21,6 +22,7 @@ mod token;
 mod vault;
 mod wrapped_key;
 
+pub(crate) use address::is_safe;
 pub use api_key::ApiKeyText;
 pub use cluster_key::{ClusterKey, is_signed_by};
 pub use code::{code_of, is_code_of};

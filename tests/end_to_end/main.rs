@@ -56,6 +56,7 @@ mod runbooks;
 mod schedules;
 mod secrets;
 mod shares;
+#[cfg(feature = "oidc")]
 mod sign_in;
 mod spread;
 mod storage;

@@ -18,6 +18,7 @@ mod live;
 mod notifications;
 mod now;
 mod output;
+#[cfg(feature = "oidc")]
 mod provider_sign_in;
 mod report;
 mod runs;
@@ -94,16 +95,18 @@ const ASSETS: [(&str, &str, &str); 2] = [
 /// Whether a path is that of a page, or of what pages load or send.
 pub(super) fn is_page(path: &str) -> bool {
     let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-    PAGES.iter().any(|page| page[1..].split('/').next() == Some(first))
+    first != "api" && PAGES.iter().any(|page| page[1..].split('/').next() == Some(first))
 }
 
 /// Sets the pages up.
 pub(super) fn configure(config: &mut ServiceConfig) {
+    #[cfg(feature = "oidc")]
+    config
+        .service(resource("/sign-in/provider").route(get().to(provider_sign_in::begin)))
+        .service(resource("/sign-in/callback").route(get().to(provider_sign_in::finish)));
     config
         .service(resource("/assets/{name}").route(get().to(asset)))
         .service(resource("/sign-in").route(get().to(session::home)).route(post().to(session::sign_in)))
-        .service(resource("/sign-in/provider").route(get().to(provider_sign_in::begin)))
-        .service(resource("/sign-in/callback").route(get().to(provider_sign_in::finish)))
         .service(resource("/sign-out").route(post().to(session::sign_out)))
         .service(resource("/live").route(get().to(live::live)))
         .service(resource("/zone").route(post().to(zone::keep)))

@@ -72,8 +72,7 @@ fn with_token(shared: &Shared, token: &str) -> HttpResponse {
 
 /// The way in, with what went wrong on it, if something did.
 pub(super) fn sign_in_page(shared: &Shared, problem: &str) -> HttpResponse {
-    let provider = shared.identity_provider.as_ref().map(|provider| provider.name());
-    show(&SignInPage { problem, provider })
+    show(&SignInPage { problem, provider: shared.provider_name() })
 }
 
 /// The first page: what goes on now for who is signed in, and the way in for others.

@@ -77,6 +77,7 @@ impl Api {
             metrics: Metrics::new(1),
             elsewhere: Elsewhere::new(None).expect("a client"),
             over_tls: false,
+            #[cfg(feature = "oidc")]
             identity_provider: None,
         };
         Self { node, keys, shared: web::Data::new(shared) }

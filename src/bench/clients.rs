@@ -1,0 +1,52 @@
+//! Clients that each make one call after the other, for a while, and what they saw.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use super::load::Load;
+use super::report::Report;
+use super::session::{Outcome, Session};
+use super::statistics::{Samples, figure};
+use crate::command_line::failure::Failure;
+use crate::command_line::system::Stopwatch;
+
+/// How long a client waits that a node was too busy for, if the node does not say.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Runs the clients, and reports the rate and the latency of the calls that were done. `call` gets the numbers of the client and of its call.
+pub(super) async fn run(
+    load: &Load,
+    (clients, seconds): (u64, u64),
+    report: &mut Report,
+    call: impl AsyncFn(&mut Session, u64, u64) -> Result<Outcome, Failure>,
+) -> Result<(), Failure> {
+    let mut sessions = Vec::new();
+    for _ in 0..clients {
+        sessions.push(load.session().await?);
+    }
+    let (watch, longest, call) = (Stopwatch::start(), Duration::from_secs(seconds), &call);
+    let clients = sessions.into_iter().zip(0..).map(|(mut session, client)| async move {
+        let (mut latency, mut refused) = (Samples::default(), 0);
+        for number in (0..).take_while(|_| watch.elapsed() < longest) {
+            let one = Stopwatch::start();
+            match call(&mut session, client, number).await? {
+                Outcome::Done => latency.add(one.elapsed_ms()),
+                Outcome::Busy(wait) => {
+                    refused += 1;
+                    tokio::time::sleep(wait.map_or(PAUSE, |wait| wait.min(longest))).await;
+                }
+            }
+        }
+        Ok::<_, Failure>((latency, refused))
+    });
+    let seen = try_join_all(clients).await?;
+    report.seconds = watch.elapsed().as_secs_f64();
+    report.clients = Some(seen.len() as u64);
+    report.refused = Some(seen.iter().map(|(_, refused)| refused).sum());
+    let mut latency = Samples::default();
+    seen.into_iter().for_each(|(one, _)| latency.merge(one));
+    report.per_second = Some(figure(latency.count()) / report.seconds);
+    (report.p50_ms, report.p99_ms) = latency.p50_p99().unzip();
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! One connection of a bench that sends many small requests, one after the other.
+//!
+//! Nodes that the bench started share its processors, and the client of the command line would take a fifth of them. They are asked by the
+//! least HTTP/1.1 that they understand; any other node is asked by that client, with its TLS and its proxies.
+
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::command_line::client::{Client, Request};
+use crate::command_line::connection::Connection;
+use crate::command_line::failure::Failure;
+
+/// How long one answer may take.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Headers of an answer at most.
+const HEADERS_MAX: usize = 32;
+/// Bytes that most answers fit into.
+const ANSWER_BYTES: usize = 4_096;
+
+/// What is asked.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Call<'a> {
+    /// To create a task, under an idempotency key.
+    Create { key: &'a str, definition: &'a str },
+    /// To read the task with this id.
+    Read(&'a str),
+}
+
+/// How a call ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Done,
+    /// The node was too busy, and may say for how long.
+    Busy(Option<Duration>),
+}
+
+/// See the [module](self).
+pub(super) enum Session {
+    Plain { stream: TcpStream, headers: String, buffer: Vec<u8> },
+    Full(Client),
+}
+
+fn broken(error: impl std::fmt::Display) -> Failure {
+    Failure::stopped(format!("a connection to a node broke: {error}"))
+}
+
+impl Session {
+    /// Connects to a node on this machine that speaks HTTP without TLS.
+    pub(super) async fn plain(connection: &Connection) -> Result<Self, Failure> {
+        let (address, token) =
+            (connection.address.authority(), connection.token.as_deref().unwrap_or_default());
+        let stream = TcpStream::connect(address).await.map_err(broken)?;
+        stream.set_nodelay(true).map_err(broken)?;
+        let headers = format!("host: {address}\r\nauthorization: Bearer {token}\r\n");
+        Ok(Self::Plain { stream, headers, buffer: Vec::with_capacity(ANSWER_BYTES) })
+    }
+
+    /// Makes one call. Any answer but a success or a sign of being busy is a failure.
+    pub(super) async fn call(&mut self, call: Call<'_>) -> Result<Outcome, Failure> {
+        match self {
+            Self::Plain { stream, headers, buffer } => {
+                let exchanged =
+                    tokio::time::timeout(ANSWER_TIMEOUT, exchange(stream, (call, headers), buffer));
+                let head = exchanged.await.map_err(broken)?.map_err(broken)?;
+                outcome(head.status, head.wait, &buffer[head.bytes..])
+            }
+            Self::Full(client) => {
+                let request = match call {
+                    Call::Create { key, definition } => {
+                        Request::post(["api", "scheduled-tasks", ""]).key(key)?.body(definition)
+                    }
+                    Call::Read(task) => Request::get(["api", "scheduled-tasks", task]),
+                };
+                let (status, wait, body) = client.ask_once(&request).await?;
+                outcome(status, wait, body.as_bytes())
+            }
+        }
+    }
+}
+
+fn outcome(status: StatusCode, wait: Option<Duration>, body: &[u8]) -> Result<Outcome, Failure> {
+    match status {
+        StatusCode::OK | StatusCode::CREATED => Ok(Outcome::Done),
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Ok(Outcome::Busy(wait)),
+        other => Err(Failure::stopped(format!(
+            "a request was answered {other}: {}",
+            String::from_utf8_lossy(body)
+        ))),
+    }
+}
+
+/// Sends a call, and leaves its whole answer in the buffer.
+async fn exchange(
+    stream: &mut TcpStream,
+    (call, headers): (Call<'_>, &str),
+    buffer: &mut Vec<u8>,
+) -> io::Result<Head> {
+    buffer.clear();
+    match call {
+        Call::Create { key, definition } => write!(
+            buffer,
+            "POST /api/scheduled-tasks/ HTTP/1.1\r\n{headers}idempotency-key: {key}\r\ncontent-type: application/json\r\n\
+             content-length: {}\r\n\r\n{definition}",
+            definition.len()
+        ),
+        Call::Read(task) => write!(buffer, "GET /api/scheduled-tasks/{task} HTTP/1.1\r\n{headers}\r\n"),
+    }?;
+    stream.write_all(buffer).await?;
+    buffer.clear();
+    loop {
+        if stream.read_buf(buffer).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if let Some(head) = Head::of_whole(buffer)? {
+            return Ok(head);
+        }
+    }
+}
+
+/// The head of an answer.
+#[derive(Debug, PartialEq, Eq)]
+struct Head {
+    status: StatusCode,
+    wait: Option<Duration>,
+    bytes: usize,
+}
+
+impl Head {
+    /// None until the body is there, too.
+    fn of_whole(answer: &[u8]) -> io::Result<Option<Self>> {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut head = httparse::Response::new(&mut headers);
+        let httparse::Status::Complete(bytes) = head.parse(answer).map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        let number = |name: &str| -> Option<u64> {
+            let header = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+            std::str::from_utf8(header.value).ok()?.parse().ok()
+        };
+        let length = number("content-length").ok_or_else(|| io::Error::other("an answer has no length"))?;
+        let status = StatusCode::from_u16(head.code.unwrap_or_default()).map_err(io::Error::other)?;
+        let wait = number("retry-after").map(Duration::from_secs);
+        Ok(((answer.len() - bytes) as u64 >= length).then_some(Self { status, wait, bytes }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_counts_when_all_of_it_is_there() {
+        let answer = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 2\r\ncontent-length: 4\r\n\r\nbusy";
+        for part in 0..answer.len() {
+            assert_eq!(Head::of_whole(&answer[..part]).expect("well formed"), None, "{part} bytes");
+        }
+        let head = Head::of_whole(answer).expect("well formed").expect("whole");
+        assert_eq!(&answer[head.bytes..], b"busy");
+        assert_eq!(
+            outcome(head.status, head.wait, b"").ok(),
+            Some(Outcome::Busy(Some(Duration::from_secs(2))))
+        );
+        assert!(Head::of_whole(b"HTTP/1.1 200 OK\r\n\r\n").is_err(), "its end cannot be told");
+    }
+}
