@@ -4,7 +4,7 @@
 //! attempts (they go to the log in reports of many), timers, and any state that cannot be dropped.
 
 use actix::fut::wrap_future;
-use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message};
+use actix::{Actor, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message};
 use escapement_domain::answer::{Answer, Rejection};
 use escapement_domain::command::{Client, Origin, Request};
 use escapement_domain::identifier::TaskId;
@@ -36,12 +36,18 @@ pub(super) struct TaskActor {
     pub(super) proposer: Proposer,
 }
 
+impl TaskActor {
+    /// Starts it with its whole mailbox: commands may come before it first runs.
+    pub(super) fn activate(self) -> Addr<Self> {
+        Self::create(|ctx| {
+            ctx.set_mailbox_capacity(MAILBOX);
+            self
+        })
+    }
+}
+
 impl Actor for TaskActor {
     type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.set_mailbox_capacity(MAILBOX);
-    }
 }
 
 impl Handler<Carry> for TaskActor {

@@ -142,7 +142,7 @@ impl FrontActor {
 }
 
 fn activate(task: TaskId, proposer: &Proposer) -> Registered {
-    let address = TaskActor { task, proposer: proposer.clone() }.start();
+    let address = TaskActor { task, proposer: proposer.clone() }.activate();
     Registered { address, in_motion: InMotion::default(), used_at: Duration::ZERO }
 }
 

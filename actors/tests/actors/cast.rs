@@ -305,6 +305,8 @@ impl Cast {
         let draft = Draft { task, definition, paused: false };
         let answer = self.submit(1, Intent::CreateTask(Box::new(draft))).await.expect("node 1 leads");
         assert_eq!(answer.outcome, Ok(Accepted::Tasks(vec![Ok(task)])));
+        // A create passes no actor: they start, and hear of it, before the test goes on.
+        tokio::task::yield_now().await;
         task
     }
 
