@@ -305,9 +305,12 @@ impl Cast {
         let draft = Draft { task, definition, paused: false };
         let answer = self.submit(1, Intent::CreateTask(Box::new(draft))).await.expect("node 1 leads");
         assert_eq!(answer.outcome, Ok(Accepted::Tasks(vec![Ok(task)])));
-        // A create passes no actor: they start, and hear of it, before the test goes on.
-        tokio::task::yield_now().await;
         task
+    }
+
+    /// Whether the wheel has proposed what it does at its start.
+    pub(crate) fn has_started(&self) -> bool {
+        self.shared.machine.read(|replica| !replica.zone_data().is_empty())
     }
 
     pub(crate) fn task(&self, task: TaskId) -> Option<Task> {

@@ -107,7 +107,7 @@ fn a_deleted_task_takes_its_running_attempt_with_it() {
 }
 
 #[test]
-fn an_attempt_whose_actor_panicked_is_reported_as_failed_and_not_started_again() {
+fn an_attempt_that_panicked_is_reported_as_failed_and_not_started_again() {
     play(async {
         let cast = Cast::new(1, &[1]);
         *cast.book.panics.lock() = true;

@@ -62,6 +62,7 @@ fn an_update_while_overdue_first_fires() {
     play(async {
         let cast = Cast::new(1, &[]);
         let task = cast.create(7, noop(once(10))).await;
+        until(|| cast.has_started()).await;
         // The wheel's own proposals are lost for a while, the client's are not.
         cast.nodes[&1].log.behave(|conduct| conduct.lossy = 1);
         tokio::time::sleep(Duration::from_millis(10_005)).await;

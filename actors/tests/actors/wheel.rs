@@ -32,6 +32,7 @@ fn a_task_fires_at_its_instant_exactly_once_though_proposals_have_no_answer() {
     play(async {
         let cast = Cast::new(1, &[]);
         let task = cast.create(7, noop(once(10))).await;
+        until(|| cast.has_started()).await;
         cast.nodes[&1].log.behave(|conduct| {
             conduct.lossy = 2;
             conduct.forgetful = 1;
