@@ -4,19 +4,21 @@
 //!
 //! With the completion `callback` an attempt whose target answers 202 goes on until the target says how it ended.
 
-mod admission;
 mod answer;
 mod connection;
+mod connector;
 mod encoding;
 mod keep_alive;
+mod pool;
 mod proxy;
 mod request;
+mod server;
+mod target;
 
 use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
 };
@@ -26,9 +28,8 @@ use escapement_domain::limits::RETRY_AFTER_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
 use escapement_domain::timestamp::{Span, Timestamp};
 use futures::future::BoxFuture;
-use http_body_util::Full;
+use hyper::StatusCode;
 use hyper::header::{self, HeaderMap};
-use hyper::{Request, StatusCode};
 use tokio::sync::oneshot;
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
@@ -37,20 +38,24 @@ use super::callbacks::{Callbacks, Expected};
 use super::egress::{EgressRefused, EgressRule};
 use super::output::Transcript;
 use super::{ExecutorError, failed, failure};
-use admission::Admission;
 use answer::Body;
-use connection::{Caller, caller};
+use connector::Connector;
+use pool::{Pool, Unanswered};
 pub use proxy::Route;
-use request::{body, headers, request, server_of, shown, target_of};
+use request::request;
+use server::Server;
+use target::{Target, Targets};
 
 /// How long a target that reports later may take to say that it stopped.
 const CANCEL_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Runs [`Action::Http`].
 #[derive(Clone)]
-pub struct HttpExecutor {
-    caller: Arc<Caller>,
-    admission: Arc<Admission>,
+pub struct HttpExecutor(Arc<Client>);
+
+struct Client {
+    pool: Pool,
+    targets: Targets,
     callbacks: Callbacks,
     clock: Arc<dyn Clock>,
 }
@@ -72,9 +77,12 @@ impl HttpExecutor {
         callbacks: Callbacks,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ExecutorError> {
-        Ok(Self { caller: Arc::new(caller(egress, route)?), admission: Arc::default(), callbacks, clock })
+        let pool = Pool::new(Connector::new(egress, route)?, clock.clone());
+        Ok(Self(Arc::new(Client { pool, targets: Targets::default(), callbacks, clock })))
     }
+}
 
+impl Client {
     /// Calls the target, and stays until the attempt has ended: with the answer, or with the silence of a target that would
     /// report later.
     async fn attempt(
@@ -84,9 +92,15 @@ impl HttpExecutor {
         expected: Option<&Expected>,
         (transcript, answered): (&Transcript, &OnceLock<StatusCode>),
     ) -> AttemptEnd {
+        let target = match self.targets.get(&action.url) {
+            Ok(target) => target,
+            Err(error) => return refuse(transcript, FailureClass::Other, error),
+        };
+        let server = self.pool.server(&target.origin);
         // Boxed, so that calls take little memory while they wait.
-        let call = || Box::pin(self.call(order, action, expected, (transcript, answered)));
-        let expected = match self.admission.in_turn(server_of(action), call).await {
+        let call =
+            || Box::pin(self.call(order, (action, &target, &server), expected, (transcript, answered)));
+        let expected = match server.in_turn(call).await {
             Answer::End(end) => return end,
             Answer::Later(expected) => expected,
         };
@@ -99,25 +113,30 @@ impl HttpExecutor {
     async fn call<'e>(
         &self,
         order: &AttemptOrder,
-        action: &HttpAction,
+        (action, target, server): (&HttpAction, &Target, &Arc<Server>),
         expected: Option<&'e Expected>,
         (transcript, answered): (&Transcript, &OnceLock<StatusCode>),
     ) -> Answer<'e> {
-        let request = match assembled(order, action, expected, transcript) {
+        let request = match request(order, (action, target), expected, transcript) {
             Ok(request) => request,
             Err(error) => return refuse(transcript, FailureClass::Other, error).into(),
         };
+        transcript.system([request.method().as_str(), &target.shown].join(" "));
         let started = self.clock.monotonic();
-        let response = match self.caller.send(request).await {
-            Ok(response) => response,
-            Err(error) => {
-                let (class, error) = explain(&error, error.is_connect());
+        let (response, mut connection) = match self.pool.send(server, target, request).await {
+            Ok(answered) => answered,
+            Err(unanswered) => {
+                let (class, error) = match unanswered {
+                    Unanswered::Unconnected(error) => explain(&*error, true),
+                    Unanswered::Broken(error) => explain(&error, false),
+                };
                 return refuse(transcript, class, error).into();
             }
         };
+        let idle_timeout = keep_alive::idle_timeout(response.headers());
         let status = *answered.get_or_init(|| response.status());
         let retry_after = if status.is_success() { None } else { self.retry_after(response.headers()) };
-        let body = match Body::read(response, transcript).await {
+        let body = match connection.drive(Body::read(response, transcript)).await {
             Ok(body) => body,
             Err(error) => {
                 let (class, error) = explain(&error, false);
@@ -125,7 +144,9 @@ impl HttpExecutor {
                 return refuse(transcript, class, error).into();
             }
         };
-        let took = self.clock.monotonic().saturating_sub(started).as_millis();
+        let now = self.clock.monotonic();
+        server.keep(connection, now + idle_timeout);
+        let took = now.saturating_sub(started).as_millis();
         transcript.system(format!("{status} after {took} ms, {} bytes", body.length()));
         match expected {
             Some(expected) if status == StatusCode::ACCEPTED => return Answer::Later(expected),
@@ -169,8 +190,8 @@ impl Executor for HttpExecutor {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
-        let executor = self.clone();
-        let transcript = Transcript::new(output, Arc::clone(&self.clock), OUTPUT_BYTES);
+        let client = self.0.clone();
+        let transcript = Transcript::new(output, Arc::clone(&client.clock), OUTPUT_BYTES);
         Box::pin(async move {
             let Action::Http(action) = &order.action else {
                 return failed("this executor calls URLs only").into();
@@ -178,7 +199,7 @@ impl Executor for HttpExecutor {
             let (expected, ended) = match action.completion {
                 Completion::Response => (None, None),
                 Completion::Callback { heartbeat_timeout } => {
-                    let (expected, ended) = executor.callbacks.expect(&order, heartbeat_timeout);
+                    let (expected, ended) = client.callbacks.expect(&order, heartbeat_timeout);
                     (Some(expected), Some(ended))
                 }
             };
@@ -197,7 +218,7 @@ impl Executor for HttpExecutor {
                     }
                 }
                 end = &mut ended => end,
-                end = executor.attempt(&order, action, expected.as_ref(), (&transcript, &answered)) => end,
+                end = client.attempt(&order, action, expected.as_ref(), (&transcript, &answered)) => end,
                 () = tokio::time::sleep(order.timeout.into()) => {
                     refuse(&transcript, FailureClass::TimedOut, match answered.get() {
                         Some(status) if expected.is_none() => {
@@ -243,20 +264,6 @@ fn refuse(transcript: &Transcript, class: FailureClass, error: String) -> Attemp
     failure(class, error).into()
 }
 
-/// Puts the request of an attempt together, and says where it goes.
-fn assembled(
-    order: &AttemptOrder,
-    action: &HttpAction,
-    expected: Option<&Expected>,
-    transcript: &Transcript,
-) -> Result<Request<Full<Bytes>>, String> {
-    let (method, url) = target_of(action)?;
-    let body = body(order, action, &method, transcript);
-    let headers = headers(order, action, expected, (&method, body.as_deref()), transcript)?;
-    transcript.system([method.as_str(), &shown(&url)].join(" "));
-    request(method, url, headers, body)
-}
-
 /// Says in one sentence why there is no response, and what sort of failure that is.
 fn explain(error: &(dyn Error + 'static), is_connect: bool) -> (FailureClass, String) {
     let (what, class) = if is_connect {
@@ -265,9 +272,9 @@ fn explain(error: &(dyn Error + 'static), is_connect: bool) -> (FailureClass, St
         // Nothing here bounds a call but the end of its connection: its time is up when the target is taken to be gone.
         ("the connection broke", FailureClass::Connection)
     };
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
+    let mut deepest = error;
+    for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
+        deepest = cause;
         if let Some(refused) = cause.downcast_ref::<EgressRefused>() {
             return (FailureClass::NotAllowed, refused.to_string());
         }
@@ -275,7 +282,7 @@ fn explain(error: &(dyn Error + 'static), is_connect: bool) -> (FailureClass, St
             return (class, format!("{what} in time"));
         }
     }
-    (class, format!("{what}: {cause}"))
+    (class, format!("{what}: {deepest}"))
 }
 
 #[cfg(test)]

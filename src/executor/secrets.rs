@@ -14,7 +14,7 @@ use escapement_actors::ports::{
 };
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::{Json, quoted};
-use escapement_domain::task::action::{Action, HttpAction, ProcessAction};
+use escapement_domain::task::action::{Action, HttpAction, Operation, ProcessAction};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -65,7 +65,11 @@ impl Executor for Opening {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
-        let mut action = order.action.clone();
+        // Taken out, since the rest of the order is looked at while it is changed.
+        let mut action = std::mem::replace(
+            &mut order.action,
+            Action::Builtin { operation: Operation::Noop, parameters: None },
+        );
         let id_token = |audience: &str| (self.id_tokens)(&order, audience);
         let (tenant, source, values) = (&*order.tenant, &self.secrets, BTreeSet::new());
         let mut opened = Opened { tenant, source, id_token: &id_token, values };

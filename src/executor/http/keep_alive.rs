@@ -1,47 +1,29 @@
-//! Which servers say that they keep a connection open for a while after an answer.
+//! How long a connection may be used again after an answer.
 //!
-//! Most close it after some seconds without saying so; a request that meets such an end on its way is lost. A server that names a
-//! time (`Keep-Alive: timeout=5`) can be held to it.
+//! Most servers close it after some seconds without saying so. A request that meets such an end on its way is lost, and nobody could
+//! tell whether it was carried out. A server that names a time (`Keep-Alive: timeout=5`) can be held to it.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::Uri;
-use hyper::header::HeaderMap;
-use parking_lot::RwLock;
+use hyper::header::{HeaderMap, HeaderName};
 
+/// Servers close their connections after a second at the earliest, most after five.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The shortest time that a server may name.
-pub(super) const NAMED_MIN: Duration = Duration::from_secs(5);
-/// Servers that are remembered; calls to further ones use new connections more often.
-const SERVERS_MAX: usize = 4_096;
+const NAMED_MIN: Duration = Duration::from_secs(5);
+/// A second less than that.
+const NAMED_IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The servers that last said so. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct KeepAlive(Arc<RwLock<BTreeSet<Box<str>>>>);
+static KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
-impl KeepAlive {
-    /// Whether the server keeps connections for [`NAMED_MIN`] at least.
-    pub(super) fn is_named_by(&self, uri: &Uri) -> bool {
-        uri.authority().is_some_and(|server| self.0.read().contains(server.as_str()))
-    }
-
-    /// Takes note of what a server says with an answer; `before` is what it said until now.
-    pub(super) fn note(&self, uri: &Uri, headers: &HeaderMap, before: bool) {
-        let now = named(headers).is_some_and(|named| named >= NAMED_MIN);
-        let Some(server) = uri.authority().filter(|_| now != before) else { return };
-        let mut servers = self.0.write();
-        if !now {
-            servers.remove(server.as_str());
-        } else if servers.len() < SERVERS_MAX {
-            servers.insert(server.as_str().into());
-        }
-    }
+/// How long the connection is kept on which an answer with these headers came.
+pub(super) fn idle_timeout(headers: &HeaderMap) -> Duration {
+    if named(headers).is_some_and(|named| named >= NAMED_MIN) { NAMED_IDLE_TIMEOUT } else { IDLE_TIMEOUT }
 }
 
 /// The time that the header names.
 fn named(headers: &HeaderMap) -> Option<Duration> {
-    let parameters = headers.get("keep-alive")?.to_str().ok()?.split(',');
+    let parameters = headers.get(&KEEP_ALIVE)?.to_str().ok()?.split(',');
     let mut pairs = parameters.filter_map(|parameter| parameter.split_once('='));
     let (_, seconds) = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
     seconds.trim().parse().ok().map(Duration::from_secs)
@@ -52,22 +34,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_held_to_what_it_said_last() {
-        let (servers, uri) = (KeepAlive::default(), Uri::from_static("http://target:81/a"));
-        let answers = |text: &str| {
-            let headers =
-                [(hyper::header::HeaderName::from_static("keep-alive"), text.parse().expect("a value"))];
-            servers.note(&uri, &headers.into_iter().collect(), servers.is_named_by(&uri));
-            servers.is_named_by(&uri)
+    fn a_server_is_held_to_what_it_says() {
+        let after = |text: &str| {
+            idle_timeout(&[(KEEP_ALIVE.clone(), text.parse().expect("a value"))].into_iter().collect())
         };
-        assert!(answers("timeout=5"));
-        assert!(answers("max=100, Timeout = 75"));
-        assert!(
-            !servers.is_named_by(&Uri::from_static("http://target:82/a")),
-            "another port is another server"
-        );
-        assert!(!answers("timeout=4"));
-        assert!(answers("timeout=60") && !answers("timeout=soon"));
-        assert!(answers("timeout=60") && !answers("max=100"));
+        for text in ["timeout=5", "max=100, Timeout = 75"] {
+            assert_eq!(after(text), NAMED_IDLE_TIMEOUT, "{text}");
+        }
+        for text in ["timeout=4", "timeout=soon", "max=100"] {
+            assert_eq!(after(text), IDLE_TIMEOUT, "{text}");
+        }
+        assert_eq!(idle_timeout(&HeaderMap::new()), IDLE_TIMEOUT);
     }
 }

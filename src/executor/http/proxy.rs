@@ -13,7 +13,7 @@ use reqwest::Url;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::connection::Error;
+use super::connector::Error;
 
 /// Bytes of what a proxy may answer before the connection is the target's.
 const HEAD_BYTES_MAX: usize = 16 * 1024;

@@ -5,21 +5,18 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::HttpAction;
 use http_body_util::Full;
-use hyper::Request;
-use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use reqwest::header::{self, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Method, Url};
-use url::Position;
+use hyper::Method;
+use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::super::callbacks::Expected;
 use super::super::items;
 use super::super::output::Transcript;
+use super::target::Target;
 use crate::telemetry::traceparent;
 
 /// Who calls, unless the task says otherwise.
@@ -53,48 +50,25 @@ const CONNECTION_HEADERS: [HeaderName; 7] = [
     header::TRAILER,
 ];
 
-/// The method and the URL of an action.
-pub(super) fn target_of(action: &HttpAction) -> Result<(Method, Url), String> {
-    let method = action.method.parse().map_err(|_| format!("`{}` is not an HTTP method", action.method))?;
-    let url: Url = action.url.parse().map_err(|error| format!("the URL cannot be read: {error}"))?;
-    if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!("a URL must begin with http:// or https://, not {}:", url.scheme()));
-    }
-    if url.has_host() { Ok((method, url)) } else { Err("the URL names no host".into()) }
-}
+/// A request without its URL, which each version of HTTP writes in its own way.
+pub(super) type Request = hyper::Request<Full<Bytes>>;
 
-/// Host and port of an action's URL, as they are written.
-pub(super) fn server_of(action: &HttpAction) -> &str {
-    let authority = action.url.split(['/', '?', '#']).nth(2).unwrap_or_default();
-    authority.rsplit('@').next().unwrap_or_default()
-}
-
-/// A URL without what may be secret in it: user, password, query and fragment.
-pub(super) fn shown(url: &Url) -> String {
-    [&url[..Position::BeforeUsername], &url[Position::BeforeHost..Position::AfterPath]].concat()
-}
-
-/// Puts a request together. Who is named in its URL is told as every client tells it, unless a header does.
+/// Puts the request of an attempt together. Who is named in its URL is told as every client tells it, unless a header does.
 pub(super) fn request(
-    method: Method,
-    mut url: Url,
-    mut headers: HeaderMap,
-    body: Option<String>,
-) -> Result<Request<Full<Bytes>>, String> {
-    if !url.username().is_empty() || url.password().is_some() {
-        let decoded = |text: &str| percent_decode_str(text).collect::<Vec<u8>>();
-        let pair = [decoded(url.username()), decoded(url.password().unwrap_or_default())].join(&b':');
-        let value = HeaderValue::try_from(format!("Basic {}", BASE64.encode(pair)));
-        let mut value = value.map_err(|_| "the user in the URL cannot be sent")?;
-        value.set_sensitive(true);
-        headers.entry(header::AUTHORIZATION).or_insert(value);
-        // A URL with a host takes both.
-        let _ = (url.set_username(""), url.set_password(None));
+    order: &AttemptOrder,
+    (action, target): (&HttpAction, &Target),
+    expected: Option<&Expected>,
+    transcript: &Transcript,
+) -> Result<Request, String> {
+    let method = action.method.parse().map_err(|_| format!("`{}` is not an HTTP method", action.method))?;
+    let body = body(order, action, &method, transcript);
+    let mut headers = headers(order, action, expected, (&method, body.as_deref()), transcript)?;
+    if let Some(credentials) = &target.credentials {
+        headers.entry(header::AUTHORIZATION).or_insert(credentials.clone());
     }
-    headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
-    headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+    headers.entry(header::ACCEPT).or_insert(const { HeaderValue::from_static("*/*") });
+    headers.entry(header::USER_AGENT).or_insert(const { HeaderValue::from_static(USER_AGENT) });
     let mut request = Request::new(Full::from(body.unwrap_or_default()));
-    *request.uri_mut() = url.as_str().parse().map_err(|error| format!("the URL cannot be sent: {error}"))?;
     (*request.method_mut(), *request.headers_mut()) = (method, headers);
     Ok(request)
 }
@@ -106,7 +80,7 @@ fn has_content(method: &Method) -> bool {
 
 /// The body of an attempt: the task's, with the items that are to be done again if there are some. A string is sent as it is
 /// where the task declares something else than JSON: a form, XML, lines of text.
-pub(super) fn body(
+fn body(
     order: &AttemptOrder,
     action: &HttpAction,
     method: &Method,
@@ -164,7 +138,7 @@ fn put_attempt(order: &AttemptOrder, headers: &mut HeaderMap) -> Result<(), Stri
 }
 
 /// The headers of an attempt: the task's, then the scheduler's own, which win.
-pub(super) fn headers(
+fn headers(
     order: &AttemptOrder,
     action: &HttpAction,
     expected: Option<&Expected>,

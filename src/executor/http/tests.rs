@@ -1,5 +1,6 @@
 //! Calls of a small target on loopback, written by hand so that every byte of a request can be looked at.
 
+mod connections;
 mod routes;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,6 @@
 //! How calls get to their targets: through a proxy of the test's own, over TLS, on connections that were used before.
 
 use std::fs;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -109,7 +108,7 @@ async fn some_targets_have_no_proxy() {
 }
 
 /// A target's side of TLS, and the route of who trusts it: by the file in this directory.
-fn secured(protocol: &str) -> (TlsAcceptor, Route, TempDir) {
+pub(super) fn secured(protocol: &str) -> (TlsAcceptor, Route, TempDir) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let file = directory.path().join("ca.pem");
@@ -145,89 +144,4 @@ async fn a_target_is_trusted_by_the_authorities_that_the_configuration_names() {
     let error =
         HttpExecutor::new(EgressRule::default(), &trusting, callbacks(), clock()).expect_err("refused");
     assert!(error.to_string().ends_with("ca.pem: it holds no certificate in PEM"), "{error}");
-}
-
-#[tokio::test]
-async fn what_a_server_has_not_looked_at_is_sent_again() {
-    let (acceptor, trusting, _directory) = secured("h2");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
-    let url = format!("https://localhost:{}/", listener.local_addr().expect("address").port());
-    let (tell, mut told) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        let mut is_first = true;
-        while let Ok((connection, _)) = listener.accept().await {
-            let connection = acceptor.accept(connection).await.expect("TLS");
-            let mut connection = h2::server::handshake(connection).await.expect("HTTP/2");
-            while let Some(Ok((request, mut answer))) = connection.accept().await {
-                let _ = tell.send(request.uri().path().to_owned());
-                if std::mem::take(&mut is_first) {
-                    answer.send_reset(h2::Reason::REFUSED_STREAM);
-                } else {
-                    answer.send_response(hyper::Response::new(()), true).expect("sent");
-                }
-            }
-        }
-    });
-    assert_eq!(by(&trusting, "127.0.0.1", &url).await, Ok(()));
-    assert_eq!((told.try_recv(), told.try_recv()), (Ok("/".to_owned()), Ok("/".to_owned())));
-}
-
-/// Most servers close a connection that is not used for a while. Whoever uses it then is never answered.
-#[tokio::test]
-async fn a_connection_is_not_used_again_when_its_server_may_be_about_to_close_it() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
-    let url = format!("http://{}/", listener.local_addr().expect("address"));
-    tokio::spawn(async move {
-        while let Ok((mut connection, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                let mut request = Vec::new();
-                while !is_whole(&request) {
-                    connection.read_buf(&mut request).await.expect("read");
-                }
-                let answer = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-                connection.write_all(answer.as_bytes()).await.expect("sent");
-                // The end is on its way when the next request comes.
-                let _ = connection.read_u8().await;
-            });
-        }
-    });
-    let executor = executor(Cidr::LOOPBACK);
-    for _ in 0..2 {
-        let order = order(Action::Http(post(&url)));
-        let end = executor.run(order, Lines::new(), CancellationToken::new()).await.end;
-        assert!(matches!(end, AttemptEnd::Succeeded { .. }), "{end:?}");
-        tokio::time::sleep(Duration::from_millis(700)).await;
-    }
-}
-
-#[tokio::test]
-async fn a_connection_is_used_again_within_the_time_that_its_server_names() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
-    let url = format!("http://{}/", listener.local_addr().expect("address"));
-    let connections = Arc::new(AtomicUsize::new(0));
-    let accepted = connections.clone();
-    tokio::spawn(async move {
-        while let Ok((mut connection, _)) = listener.accept().await {
-            accepted.fetch_add(1, Ordering::SeqCst);
-            tokio::spawn(async move {
-                let mut request = Vec::new();
-                while connection.read_buf(&mut request).await.is_ok_and(|count| count > 0) {
-                    if is_whole(&request) {
-                        request.clear();
-                        let answer = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=5\r\ncontent-length: 0\r\n\r\n";
-                        connection.write_all(answer.as_bytes()).await.expect("sent");
-                    }
-                }
-            });
-        }
-    });
-    let executor = executor(Cidr::LOOPBACK);
-    for pause in [0, 0, 700, 700] {
-        tokio::time::sleep(Duration::from_millis(pause)).await;
-        let order = order(Action::Http(post(&url)));
-        let end = executor.run(order, Lines::new(), CancellationToken::new()).await.end;
-        assert!(matches!(end, AttemptEnd::Succeeded { .. }), "{end:?}");
-    }
-    // The first call did not know the server yet.
-    assert_eq!(connections.load(Ordering::SeqCst), 2);
 }

@@ -1,0 +1,163 @@
+//! The servers that are being called, and sending to one of them on a connection that is kept or new.
+//!
+//! Invariant: a request is sent again, on another connection, only if it is certain that no server has looked at it: its connection
+//! had been closed before, or the server says so.
+
+use std::collections::BTreeMap;
+use std::error::Error as _;
+use std::sync::{Arc, Weak};
+
+use escapement_actors::ports::Clock;
+use h2::Reason;
+use hyper::body::Incoming;
+use hyper::{Response, Uri};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::connection::Connection;
+use super::connector::{Connector, Error};
+use super::keep_alive::IDLE_TIMEOUT;
+use super::request::Request;
+use super::server::Server;
+use super::target::Target;
+
+/// How often a request is sent again that a server has passed over.
+const RESENT_MAX: usize = 3;
+
+/// By origin. While there is any, one task [sweeps](sweep) them.
+type Servers = Mutex<BTreeMap<Box<str>, Arc<Server>>>;
+
+/// See the [module](self).
+pub(super) struct Pool {
+    connector: Arc<Connector>,
+    servers: Arc<Servers>,
+    clock: Arc<dyn Clock>,
+}
+
+/// Why a request has no answer.
+pub(super) enum Unanswered {
+    /// Nothing was sent.
+    Unconnected(Error),
+    /// It may have been carried out.
+    Broken(hyper::Error),
+}
+
+impl Pool {
+    pub(super) fn new(connector: Connector, clock: Arc<dyn Clock>) -> Self {
+        Self { connector: Arc::new(connector), servers: Arc::default(), clock }
+    }
+
+    /// The server of an origin. It is remembered as long as somebody has it or a connection to it is kept.
+    pub(super) fn server(&self, origin: &str) -> Arc<Server> {
+        let mut servers = self.servers.lock();
+        if let Some(server) = servers.get(origin) {
+            return server.clone();
+        }
+        if servers.is_empty() {
+            tokio::spawn(sweep(Arc::downgrade(&self.servers), self.clock.clone()));
+        }
+        servers.entry(origin.into()).or_default().clone()
+    }
+
+    /// Sends a request. Returns the head of the answer, and the connection on which its body comes.
+    pub(super) async fn send(
+        &self,
+        server: &Arc<Server>,
+        target: &Target,
+        mut request: Request,
+    ) -> Result<(Response<Incoming>, Connection), Unanswered> {
+        let mut resent = 0;
+        loop {
+            let (mut connection, was_kept) = match server.take(self.clock.monotonic()) {
+                Some(kept) => (kept, true),
+                None => self.next_free(server, target).await.map_err(Unanswered::Unconnected)?,
+            };
+            let is_shared = matches!(connection, Connection::Http2(_));
+            let copy = (is_shared && resent < RESENT_MAX).then(|| request.clone());
+            let mut failed = match connection.send(target, request).await {
+                Ok(response) => return Ok((response, connection)),
+                Err(failed) => failed,
+            };
+            let (unsent, error) = (failed.take_message(), failed.into_error());
+            if let Connection::Http2(shared) = &connection
+                && (unsent.is_some() || cause_in_http2(&error).is_some_and(h2::Error::is_go_away))
+            {
+                server.stop_sharing(shared);
+            }
+            request = match (unsent, copy) {
+                // Each round uses up one of the few that are kept.
+                (Some(unsent), _) if was_kept && !is_shared => unsent,
+                (unsent, Some(copy)) if unsent.is_some() || was_passed_over(&error) => {
+                    resent += 1;
+                    copy
+                }
+                _ => return Err(Unanswered::Broken(error)),
+            };
+        }
+    }
+
+    /// Returns a new connection, or one that another call gives back sooner, and whether it is the latter. Some servers take no
+    /// second connection while the first is open.
+    async fn next_free(&self, server: &Arc<Server>, target: &Target) -> Result<(Connection, bool), Error> {
+        let mut new = self.connect(server.clone(), target.absolute.clone());
+        loop {
+            tokio::select! {
+                biased;
+                made = &mut new => return Ok((made??, false)),
+                () = server.freed() => {}
+            }
+            if let Some(kept) = server.take(self.clock.monotonic()) {
+                return Ok((kept, true));
+            }
+        }
+    }
+
+    /// Makes a connection. It is kept for other calls if nobody waits for it any more.
+    fn connect(&self, server: Arc<Server>, to: Uri) -> oneshot::Receiver<Result<Connection, Error>> {
+        let ((tell, made), connector, clock) =
+            (oneshot::channel(), self.connector.clone(), self.clock.clone());
+        tokio::spawn(async move {
+            let connecting = async {
+                Ok(match Connection::handshake(connector.connect(to).await?).await? {
+                    Connection::Http2(new) => Connection::Http2(server.share(new, clock.monotonic())),
+                    own @ Connection::Http1(_) => own,
+                })
+            };
+            if let Err(Ok(spare)) = tell.send(connecting.await) {
+                server.keep(spare, clock.monotonic() + IDLE_TIMEOUT);
+            }
+        });
+        made
+    }
+}
+
+/// Closes connections that are idle for too long and forgets servers that nobody calls, until none is left.
+async fn sweep(servers: Weak<Servers>, clock: Arc<dyn Clock>) {
+    loop {
+        tokio::time::sleep(IDLE_TIMEOUT).await;
+        let Some(servers) = servers.upgrade() else { return };
+        let (mut servers, now) = (servers.lock(), clock.monotonic());
+        servers.retain(|_, server| {
+            // Asked first: whoever lets go of it may have just given a connection back.
+            let is_called = Arc::strong_count(server) > 1;
+            server.expire(now) || is_called
+        });
+        if servers.is_empty() {
+            return;
+        }
+    }
+}
+
+/// Whether a server says that it has not looked at a request: by refusing its stream, or by an orderly end of the connection before
+/// it (RFC 9113, 8.7).
+fn was_passed_over(error: &hyper::Error) -> bool {
+    cause_in_http2(error).is_some_and(|error| {
+        let refused = error.is_reset() && error.reason() == Some(Reason::REFUSED_STREAM);
+        let ended = error.is_go_away() && error.reason() == Some(Reason::NO_ERROR);
+        error.is_remote() && (refused || ended)
+    })
+}
+
+fn cause_in_http2(error: &hyper::Error) -> Option<&h2::Error> {
+    std::iter::successors(error.source(), |cause| (*cause).source()).find_map(|cause| cause.downcast_ref())
+}

@@ -1,0 +1,124 @@
+//! A URL in the parts that a call needs. URLs that were called lately are not read again.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use hyper::Uri;
+use hyper::header::HeaderValue;
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use url::{Position, Url};
+
+/// URLs that are remembered; with one more, all are forgotten.
+const REMEMBERED_MAX: usize = 2_048;
+/// Bytes of the longest URL that is remembered.
+const REMEMBERED_BYTES_MAX: usize = 256;
+
+/// Where a call goes.
+#[derive(Debug)]
+pub(super) struct Target {
+    /// Scheme, host and port: calls with the same share connections.
+    pub(super) origin: Box<str>,
+    /// The URL without user and password, as HTTP/2 has it.
+    pub(super) absolute: Uri,
+    /// Its path and query, as HTTP/1 has it.
+    pub(super) path: Uri,
+    /// The header `Host`.
+    pub(super) host: HeaderValue,
+    /// The header `Authorization` for the user in the URL, if there is one.
+    pub(super) credentials: Option<HeaderValue>,
+    /// The URL without what may be secret in it: user, password, query and fragment.
+    pub(super) shown: Box<str>,
+}
+
+impl Target {
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut url: Url = text.parse().map_err(|error| format!("the URL cannot be read: {error}"))?;
+        if !matches!(url.scheme(), "http" | "https") {
+            return Err(format!("a URL must begin with http:// or https://, not {}:", url.scheme()));
+        }
+        if !url.has_host() {
+            return Err("the URL names no host".into());
+        }
+        let credentials = credentials(&url)?;
+        // A URL with a host takes both.
+        let _ = (url.set_username(""), url.set_password(None));
+        let unsent = |error: &dyn std::error::Error| format!("the URL cannot be sent: {error}");
+        let absolute: Uri = url.as_str().parse().map_err(|error| unsent(&error))?;
+        Ok(Self {
+            origin: url[..Position::AfterPort].into(),
+            path: absolute.path_and_query().cloned().map(Uri::from).unwrap_or_default(),
+            host: url[Position::BeforeHost..Position::AfterPort].parse().map_err(|error| unsent(&error))?,
+            shown: url[..Position::AfterPath].into(),
+            absolute,
+            credentials,
+        })
+    }
+}
+
+fn credentials(url: &Url) -> Result<Option<HeaderValue>, String> {
+    if url.username().is_empty() && url.password().is_none() {
+        return Ok(None);
+    }
+    let decoded = |text: &str| percent_decode_str(text).collect::<Vec<u8>>();
+    let pair = [decoded(url.username()), decoded(url.password().unwrap_or_default())].join(&b':');
+    let value = HeaderValue::try_from(format!("Basic {}", BASE64.encode(pair)));
+    let mut value = value.map_err(|_| "the user in the URL cannot be sent")?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}
+
+/// The targets that were called lately, by their URLs as they were written.
+#[derive(Debug, Default)]
+pub(super) struct Targets(Mutex<HashMap<Box<str>, Arc<Target>>>);
+
+impl Targets {
+    /// The target of a URL, or a sentence that says why it cannot be called.
+    pub(super) fn get(&self, url: &str) -> Result<Arc<Target>, String> {
+        let mut known = self.0.lock();
+        if let Some(target) = known.get(url) {
+            return Ok(target.clone());
+        }
+        let target = Arc::new(Target::parse(url)?);
+        if url.len() <= REMEMBERED_BYTES_MAX {
+            if known.len() >= REMEMBERED_MAX {
+                known.clear();
+            }
+            known.insert(url.into(), target.clone());
+        }
+        Ok(target)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_is_taken_apart() {
+        let target = Target::parse("HTTPS://ann:p%40ss@Example.org:443/a/../b c?key=1#top").expect("a URL");
+        assert_eq!(&*target.origin, "https://example.org");
+        assert_eq!(target.absolute, "https://example.org/b%20c?key=1");
+        assert_eq!(target.path.to_string(), "/b%20c?key=1");
+        assert_eq!(target.host, "example.org");
+        assert_eq!(target.credentials.expect("a user"), "Basic YW5uOnBAc3M=");
+        assert_eq!(&*target.shown, "https://example.org/b%20c");
+
+        let target = Target::parse("http://[::1]:81?a").expect("a URL");
+        assert_eq!((&*target.origin, &*target.path.to_string()), ("http://[::1]:81", "/?a"));
+        assert_eq!((target.host, target.credentials), (HeaderValue::from_static("[::1]:81"), None));
+    }
+
+    #[test]
+    fn what_is_remembered_is_bounded() {
+        let targets = Targets::default();
+        for number in 0..=REMEMBERED_MAX {
+            let target = targets.get(&format!("http://a/{number}")).expect("a URL");
+            assert_eq!(target.path.to_string(), format!("/{number}"));
+        }
+        targets.get(&format!("http://a/{}", "b".repeat(REMEMBERED_BYTES_MAX))).expect("a URL");
+        assert_eq!(targets.0.lock().len(), 1);
+    }
+}

@@ -1,0 +1,264 @@
+//! Which connection a call takes, and what is sent again.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use futures::future::join_all;
+use tokio::io::AsyncRead;
+use tokio::net::TcpStream;
+
+use super::routes::secured;
+use super::*;
+
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
+
+/// A clock that goes when it is told to.
+#[derive(Default)]
+struct Manual(AtomicU64);
+
+impl Clock for Manual {
+    fn now(&self) -> Timestamp {
+        Timestamp(0)
+    }
+
+    fn monotonic(&self) -> Duration {
+        Duration::from_millis(self.0.load(Ordering::SeqCst))
+    }
+}
+
+/// An executor, and a server whose side of each connection the test plays.
+struct Pair {
+    executor: HttpExecutor,
+    clock: Arc<Manual>,
+    listener: TcpListener,
+    url: String,
+}
+
+impl Pair {
+    async fn new(scheme: &str, route: &Route) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback");
+        let url = format!("{scheme}://localhost:{}/a?b", listener.local_addr().expect("address").port());
+        let (rule, clock) = (EgressRule::new(Cidr::LOOPBACK), Arc::<Manual>::default());
+        let executor = HttpExecutor::new(rule, route, callbacks(), clock.clone()).expect("a client");
+        Self { executor, clock, listener, url }
+    }
+
+    async fn plain() -> Self {
+        Self::new("http", &Route::default()).await
+    }
+
+    fn pass(&self, milliseconds: u64) {
+        self.clock.0.fetch_add(milliseconds, Ordering::SeqCst);
+    }
+
+    fn call(&self) -> JoinHandle<Finished> {
+        self.call_with(post(&self.url))
+    }
+
+    fn call_with(&self, action: HttpAction) -> JoinHandle<Finished> {
+        tokio::spawn(self.executor.run(order(Action::Http(action)), Lines::new(), CancellationToken::new()))
+    }
+
+    async fn accept(&self) -> TcpStream {
+        soon(self.listener.accept()).await.expect("a connection").0
+    }
+
+    /// Makes a call that must succeed, on a connection that there is or else on a new one.
+    async fn exchange(&self, on: Option<TcpStream>, answer: &str) -> TcpStream {
+        let call = self.call();
+        let mut connection = match on {
+            Some(kept) => kept,
+            None => self.accept().await,
+        };
+        read_request(&mut connection).await;
+        connection.write_all(answer.as_bytes()).await.expect("sent");
+        succeeds(call).await;
+        connection
+    }
+}
+
+async fn soon<F: Future>(future: F) -> F::Output {
+    tokio::time::timeout(Duration::from_secs(20), future).await.expect("in time")
+}
+
+async fn succeeds(call: JoinHandle<Finished>) {
+    let end = soon(call).await.expect("no panic").end;
+    assert!(matches!(end, AttemptEnd::Succeeded { .. }), "{end:?}");
+}
+
+async fn read_request(connection: &mut (impl AsyncRead + Unpin)) -> String {
+    let mut request = Vec::new();
+    while !is_whole(&request) {
+        assert_ne!(soon(connection.read_buf(&mut request)).await.expect("read"), 0, "it was closed");
+    }
+    String::from_utf8(request).expect("text")
+}
+
+async fn is_closed(mut connection: TcpStream) -> bool {
+    !soon(connection.read(&mut [0])).await.is_ok_and(|read| read > 0)
+}
+
+/// Most servers close a connection that is not used for a while. Whoever uses it then is never answered.
+#[tokio::test]
+async fn a_connection_is_used_again_until_its_server_may_be_about_to_close_it() {
+    let pair = Pair::plain().await;
+    let first = pair.exchange(None, OK).await;
+    pair.pass(499);
+    let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\n{\r\n1\r\n}\r\n0\r\n\r\n";
+    let first = pair.exchange(Some(first), chunked).await;
+    let first = pair.exchange(Some(first), "HTTP/1.1 204 No Content\r\n\r\n").await;
+    let first = pair.exchange(Some(first), OK).await;
+    pair.pass(500);
+    pair.exchange(None, OK).await;
+    assert!(is_closed(first).await);
+}
+
+#[tokio::test]
+async fn a_connection_is_used_again_within_the_time_that_its_server_names() {
+    let pair = Pair::plain().await;
+    let named = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=5\r\ncontent-length: 0\r\n\r\n";
+    let first = pair.exchange(None, named).await;
+    pair.pass(3_999);
+    let _first = pair.exchange(Some(first), named).await;
+    pair.pass(4_000);
+    pair.exchange(None, named).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_its_server_ended_while_it_was_idle_is_not_written_to() {
+    for last_words in ["", "HTTP/1.1 408 Request Timeout\r\ncontent-length: 0\r\n\r\n"] {
+        let pair = Pair::plain().await;
+        let mut first = pair.exchange(None, OK).await;
+        first.write_all(last_words.as_bytes()).await.expect("sent");
+        first.shutdown().await.expect("closed");
+        // The runtime hears of the end before it hears of this later connection.
+        let _later = TcpStream::connect(pair.listener.local_addr().expect("address")).await;
+        pair.accept().await;
+        pair.exchange(None, OK).await;
+        assert!(is_closed(first).await);
+    }
+}
+
+#[tokio::test]
+async fn connections_whose_time_is_over_make_room_for_new_ones() {
+    let pair = Pair::plain().await;
+    let calls: Vec<_> = (0..32).map(|_| pair.call()).collect();
+    let mut old = Vec::new();
+    for _ in &calls {
+        old.push(pair.accept().await);
+    }
+    join_all(old.iter_mut().map(read_request)).await;
+    for connection in &mut old {
+        connection.write_all(OK.as_bytes()).await.expect("sent");
+    }
+    join_all(calls.into_iter().map(succeeds)).await;
+    pair.pass(500);
+    let new = pair.exchange(None, OK).await;
+    pair.exchange(Some(new), OK).await;
+}
+
+#[tokio::test]
+async fn calls_take_turns_on_the_one_connection_that_a_server_takes() {
+    let (acceptor, trusting, _directory) = secured("http/1.1");
+    let pair = Pair::new("https", &trusting).await;
+    let calls: Vec<_> = (0..4).map(|_| pair.call()).collect();
+    let mut only = acceptor.accept(pair.accept().await).await.expect("TLS");
+    for _ in &calls {
+        read_request(&mut only).await;
+        only.write_all(OK.as_bytes()).await.expect("sent");
+    }
+    join_all(calls.into_iter().map(succeeds)).await;
+}
+
+#[tokio::test]
+async fn what_a_server_has_read_is_not_sent_again() {
+    let pair = Pair::plain().await;
+    let mut first = pair.exchange(None, OK).await;
+    let call = pair.call();
+    let request = read_request(&mut first).await;
+    assert!(
+        request.starts_with("POST /a?b HTTP/1.1\r\n") && request.contains("\r\nhost: localhost:"),
+        "{request}"
+    );
+    drop(first);
+    let AttemptEnd::Failed(failure) = soon(call).await.expect("no panic").end else {
+        panic!("no answer came")
+    };
+    assert_eq!(failure.class, FailureClass::Connection, "{}", failure.error);
+}
+
+#[tokio::test]
+async fn a_call_that_is_given_up_closes_its_connection() {
+    let pair = Pair::plain().await;
+    let (call, mut connection) = (pair.call(), pair.accept().await);
+    read_request(&mut connection).await;
+    call.abort();
+    assert!(is_closed(connection).await);
+}
+
+#[tokio::test]
+async fn a_request_that_is_answered_early_is_still_sent_in_full() {
+    let pair = Pair::plain().await;
+    // More than the buffers of the system hold.
+    let body = format!("\"{}\"", "a".repeat(16 << 20));
+    let call = pair.call_with(HttpAction { body: Some(body.clone()), ..post(&pair.url) });
+    let mut connection = pair.accept().await;
+    soon(connection.read_u8()).await.expect("a beginning");
+    connection.write_all(OK.as_bytes()).await.expect("sent");
+    succeeds(call).await;
+    let mut rest = Vec::new();
+    soon(connection.read_to_end(&mut rest)).await.expect("read");
+    assert!(rest.ends_with(body.as_bytes()), "{} bytes came", rest.len());
+}
+
+/// What a server of HTTP/2 does with its first request.
+#[derive(Clone, Copy)]
+enum First {
+    Answers,
+    Refuses,
+    AnswersAndGoesAway,
+}
+
+/// Makes one call and then five at once; returns how many connections and requests the server saw.
+async fn over_http2(first: First) -> (usize, usize) {
+    let (acceptor, trusting, _directory) = secured("h2");
+    let pair = Arc::new(Pair::new("https", &trusting).await);
+    let (connections, requests) = (Arc::<AtomicUsize>::default(), Arc::<AtomicUsize>::default());
+    let (server, accepted, seen) = (pair.clone(), connections.clone(), requests.clone());
+    tokio::spawn(async move {
+        while let Ok((connection, _)) = server.listener.accept().await {
+            accepted.fetch_add(1, Ordering::SeqCst);
+            let (secured, seen, url) = (acceptor.accept(connection), seen.clone(), server.url.clone());
+            tokio::spawn(async move {
+                let Ok(connection) = secured.await else { return };
+                let Ok(mut connection) = h2::server::handshake(connection).await else { return };
+                while let Some(Ok((request, mut answer))) = connection.accept().await {
+                    assert_eq!(request.uri().to_string(), url);
+                    match (seen.fetch_add(1, Ordering::SeqCst), first) {
+                        (0, First::Refuses) => {
+                            answer.send_reset(h2::Reason::REFUSED_STREAM);
+                            continue;
+                        }
+                        (0, First::AnswersAndGoesAway) => connection.graceful_shutdown(),
+                        _ => {}
+                    }
+                    answer.send_response(hyper::Response::new(()), true).expect("sent");
+                }
+            });
+        }
+    });
+    succeeds(pair.call()).await;
+    join_all((0..5).map(|_| succeeds(pair.call()))).await;
+    (connections.load(Ordering::SeqCst), requests.load(Ordering::SeqCst))
+}
+
+#[tokio::test]
+async fn calls_share_a_connection_of_http2() {
+    assert_eq!(over_http2(First::Answers).await, (1, 6));
+}
+
+#[tokio::test]
+async fn what_a_server_has_not_looked_at_is_sent_again() {
+    assert_eq!(over_http2(First::Refuses).await, (1, 7));
+    let (connections, requests) = over_http2(First::AnswersAndGoesAway).await;
+    assert!(connections > 1 && requests == 6, "{connections} connections, {requests} requests");
+}
