@@ -138,8 +138,10 @@ impl Record {
     #[must_use]
     pub fn chain(header: RecordHeader, event: Event, previous_hash: Hash) -> Self {
         let oldest = if header.corrections == 0 { codec::OLDEST } else { CORRECTED_SINCE };
-        let body: Arc<[u8]> = codec::encode_since(oldest, &event).into();
-        let hash = link(&header, &body, previous_hash);
+        let mut bytes = codec::encode_since(oldest, &event);
+        let body = Arc::<[u8]>::from(&bytes[..]);
+        bytes.clear();
+        let hash = link_by(bytes, &header, &body, previous_hash);
         Self { header, event, body, previous_hash, hash }
     }
 
@@ -173,8 +175,12 @@ impl Record {
 /// It is taken in the version in which the record was written: whichever program reads it comes to the same hash.
 #[must_use]
 pub fn link(header: &RecordHeader, body: &[u8], previous: Hash) -> Hash {
+    link_by(Vec::with_capacity(160), header, body, previous)
+}
+
+/// As [`link`], with an empty buffer for the header.
+fn link_by(mut bytes: Vec<u8>, header: &RecordHeader, body: &[u8], previous: Hash) -> Hash {
     let version = version_of(body);
-    let mut bytes = Vec::with_capacity(160);
     codec::encode_into(version, header, &mut bytes);
     link_encoded(version, &bytes, digest_of(body), previous)
 }

@@ -105,8 +105,10 @@ impl<'a> Step<'a> {
         let Some(head) = self.replica.tenants.get(tenant.0 as usize).map(|tenant| tenant.head) else {
             return;
         };
-        let stream = event.task().map(|task| {
-            let stream = self.replica.task(tenant, task).map(|task| task.stream).unwrap_or_default();
+        let slot = event.task().map(|task| self.replica.index.get(tenant, task));
+        let stream = slot.map(|slot| {
+            let task = slot.and_then(|slot| self.replica.tasks.get(slot));
+            let stream = task.map(|task| task.stream).unwrap_or_default();
             StreamLink { position: stream.length + 1, previous: stream.last }
         });
         let (actor, correlation_id) = match (event.activity(), self.client) {
@@ -136,7 +138,7 @@ impl<'a> Step<'a> {
                 || matches!(record.event, Event::FormatAdopted(..)),
             "not every member can read what is recorded"
         );
-        self.replica.evolve(&record);
+        self.replica.evolve_in(slot.flatten(), &record);
         self.records.push(record);
     }
 

@@ -30,6 +30,11 @@ const REQUESTERS_SINCE: u8 = 13;
 impl Replica {
     /// Lets a record change the state. Records come in the order in which they were made.
     pub fn evolve(&mut self, record: &Record) {
+        self.evolve_in(None, record);
+    }
+
+    /// The same, for a caller who may know the slot of the record's task.
+    pub(super) fn evolve_in(&mut self, slot: Option<u32>, record: &Record) {
         let header = &record.header;
         self.logged = self.logged.max(header.at);
         if let Some(tenant) = self.tenants.get_mut(header.tenant.0 as usize) {
@@ -91,7 +96,7 @@ impl Replica {
             // Told to whoever asks; nothing is decided by it.
             Event::TaskProgress { .. } | Event::TaskResultRefused { .. } => {}
         }
-        self.thread_stream(record);
+        self.thread_stream(slot, record);
     }
 
     fn add_tenant(&mut self, number: TenantId, name: &Arc<str>) {
@@ -101,9 +106,9 @@ impl Replica {
     }
 
     /// Notes where the last event of a task's stream is.
-    fn thread_stream(&mut self, record: &Record) {
+    fn thread_stream(&mut self, slot: Option<u32>, record: &Record) {
         let (Some(link), Some(task)) = (record.header.stream, record.event.task()) else { return };
-        let Some(slot) = self.index.get(record.header.tenant, task) else { return };
+        let Some(slot) = slot.or_else(|| self.index.get(record.header.tenant, task)) else { return };
         if let Some(task) = self.tasks.get_mut(slot) {
             task.stream = Stream { length: link.position, last: record.header.sequence };
             self.bloom_index.put_phase(slot, task.phase());

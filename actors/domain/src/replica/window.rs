@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::Replica;
 use super::apply::Step;
@@ -31,13 +31,40 @@ const TICKS: usize = ticks_in(IDEMPOTENCY_WINDOW);
 pub struct Window {
     answers: BTreeMap<CommandId, Remembered>,
     answered: BTreeMap<(Timestamp, CommandId), ()>,
-    keys: BTreeMap<(TenantId, Arc<str>), Keyed>,
+    #[serde(serialize_with = "in_order_of_texts")]
+    keys: BTreeMap<Key, Keyed>,
     keyed: BTreeMap<(Timestamp, TenantId, Arc<str>), ()>,
     commands_floor: Timestamp,
     keys_floor: Timestamp,
     /// What time was logged at the last ticks, oldest first.
     #[serde(with = "Since::<10>")]
     ticks: VecDeque<Timestamp>,
+}
+
+/// A tenant's idempotency key. Keys are ordered by a hash first, so that a search need not fetch the text of each that it passes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(from = "(TenantId, Arc<str>)")]
+struct Key {
+    tenant: TenantId,
+    hash: u32,
+    text: Arc<str>,
+}
+
+impl From<(TenantId, Arc<str>)> for Key {
+    fn from((tenant, text): (TenantId, Arc<str>)) -> Self {
+        // FNV-1a. Keys that collide are only compared as texts.
+        let hash = text
+            .bytes()
+            .fold(0x811c_9dc5, |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+        Self { tenant, hash, text }
+    }
+}
+
+/// Writes keys without their hashes, which are no part of a snapshot.
+fn in_order_of_texts<S: Serializer>(keys: &BTreeMap<Key, Keyed>, serializer: S) -> Result<S::Ok, S::Error> {
+    let mut pairs: Vec<_> = keys.iter().map(|(key, keyed)| ((key.tenant, &*key.text), keyed)).collect();
+    pairs.sort_unstable_by_key(|(key, _)| *key);
+    serializer.collect_map(pairs)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +120,7 @@ impl Window {
             return Some(Recalled::Refused(Rejection::Expired { floor: self.commands_floor }));
         }
         let (key, tenant) = (client.idempotency.as_ref()?, tenant?);
-        let keyed = self.keys.get(&(tenant, key.key.clone()))?;
+        let keyed = self.keys.get(&(tenant, key.key.clone()).into())?;
         if keyed.digest == key.digest {
             return Some(Recalled::First(keyed.answer.clone().into()));
         }
@@ -120,7 +147,8 @@ impl Window {
         };
         if let Some(Idempotency { key, digest }) = idempotency.filter(|_| is_kept) {
             self.keyed.insert((moments.at, tenant, key.clone()), ());
-            self.keys.insert((tenant, key.clone()), Keyed { digest: *digest, answer: remembered.clone() });
+            self.keys
+                .insert((tenant, key.clone()).into(), Keyed { digest: *digest, answer: remembered.clone() });
         }
         // Not forgotten before it would be refused as expired: the client's clock may be ahead.
         self.answered.insert((moments.at.max(moments.issued_at), command), ());
@@ -139,7 +167,7 @@ impl Window {
 
     /// Forgets what was asked under the keys of a tenant. Answers have no names of tenants, and go with the window.
     pub(super) fn forget(&mut self, tenant: TenantId) {
-        self.keys.retain(|(owner, _), _| *owner != tenant);
+        self.keys.retain(|key, _| key.tenant != tenant);
         self.keyed.retain(|(_, owner, _), ()| *owner != tenant);
     }
 
@@ -166,7 +194,7 @@ impl Window {
             if *at >= self.keys_floor {
                 break;
             }
-            self.keys.remove(&(*tenant, key.clone()));
+            self.keys.remove(&(*tenant, key.clone()).into());
             self.keyed.pop_first();
         }
     }
@@ -238,4 +266,27 @@ pub enum Recalled {
     First(Answer),
     /// It must not be carried out.
     Refused(Rejection),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    /// Nodes of other releases read them, and write the same.
+    #[test]
+    fn keys_are_written_as_a_map_of_tenants_and_texts() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Keys(#[serde(serialize_with = "in_order_of_texts")] BTreeMap<Key, Keyed>);
+
+        let keyed =
+            |index| Keyed { digest: [7; 32], answer: Answer { index, outcome: Ok(Accepted::Done) }.into() };
+        let plain: BTreeMap<(TenantId, Arc<str>), Keyed> = (0..50_u32)
+            .map(|number| ((TenantId(number % 2), number.to_string().into()), keyed(number.into())))
+            .collect();
+        let keys = Keys(plain.iter().map(|(key, keyed)| (key.clone().into(), keyed.clone())).collect());
+        let bytes = codec::encode(&plain);
+        assert_eq!(codec::encode(&keys), bytes);
+        assert_eq!(codec::decode::<Keys, 4_096>("keys", &bytes), Ok(keys));
+    }
 }

@@ -3,6 +3,7 @@
 //! Invariant: what may go is known at any time and follows from the state alone. Whatever changes it is settled at once by
 //! looking at the tenant's tracks with demands, of which there are few, never at what waits in them.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -406,11 +407,15 @@ impl Party {
 
 /// Counts what there is of something, and forgets what there is none of.
 fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i32) {
-    let now = counts.get(of).copied().unwrap_or(0).saturating_add_signed(by);
+    let mut entry = match counts.entry(of.clone()) {
+        Entry::Occupied(entry) => entry,
+        Entry::Vacant(entry) => entry.insert_entry(0),
+    };
+    let now = entry.get().saturating_add_signed(by);
     if now == 0 {
-        counts.remove(of);
+        entry.remove();
     } else {
-        counts.insert(of.clone(), now);
+        entry.insert(now);
     }
 }
 
