@@ -41,9 +41,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(5);
 const REPORT_PAUSES_MS: (u64, u64) = (50, 250);
 
 /// How long ends wait for those of other attempts: each report is an entry of the log, synced on a majority.
-const REPORT_LINGER: Duration = Duration::from_millis(5);
-/// Attempts that must run for that to be worth it.
-const LINGER_RUNNING_MIN: usize = 16;
+const REPORT_LINGER: Duration = Duration::from_millis(10);
 
 /// How do you stand?
 pub(super) struct Look;
@@ -292,12 +290,13 @@ impl DispatcherActor {
         self.attempts.running.insert(execution, running);
     }
 
-    /// Sends the next report, after a moment while more attempts run than have ended.
+    /// Sends the next report, after a moment unless it is urgent.
     pub(super) fn report(&mut self, ctx: &mut Context<Self>) {
         if self.reporting || self.outbox.len() == 0 {
             return;
         }
-        if self.attempts.running.len() < self.outbox.len().max(LINGER_RUNNING_MIN) {
+        let slots_are_wanted = || self.parts.machine.read(|replica| !replica.queue().is_empty());
+        if self.outbox.is_urgent(self.attempts.running.len(), slots_are_wanted) {
             self.report_now(ctx);
         } else if self.lingering.is_none() {
             self.lingering = Some(ctx.run_later(REPORT_LINGER, |actor, ctx| {

@@ -79,10 +79,11 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
             return Work::Impossible(failure);
         }
     };
+    let task = replica.tasks().get(open.slot).filter(|task| task.id == open.task);
     Work::Order(Box::new(AttemptOrder {
         tenant: replica.tenant_name(open.tenant).map(|name| name.to_string()).unwrap_or_default(),
         task: open.task,
-        owner: replica.task(open.tenant, open.task).map(|task| task.owner.to_string()).unwrap_or_default(),
+        owner: task.map(|task| task.owner.to_string()).unwrap_or_default(),
         requested_by: open.requested_by.as_ref().map(ToString::to_string),
         execution: open.id,
         attempt: open.attempts,

@@ -18,6 +18,8 @@ use crate::ports::AttemptEnd;
 const REPORT_BYTES_MAX: usize = COMMAND_BYTES_MAX - 16 * 1024;
 /// What a result takes beside its texts, at most.
 const RESULT_BYTES: usize = 128;
+/// Attempts that must run, or have ended, for ends to be worth gathering.
+const GATHERED_MIN: usize = 16;
 
 const _: () = assert!(
     RESULTS_PER_COMMAND_MAX * RESULT_BYTES <= REPORT_BYTES_MAX,
@@ -45,6 +47,13 @@ impl Outbox {
     /// Ends that were not answered for.
     pub(super) fn len(&self) -> usize {
         self.ended.len() + self.in_flight.as_ref().map_or(0, |report| report.results.len())
+    }
+
+    /// Whether the ends should be reported at once, without waiting for those of the attempts that are `running`. Where work waits
+    /// for their slots, they go when a third of the attempts is left: that keeps the node busy until new ones are granted.
+    pub(super) fn is_urgent(&self, running: usize, slots_are_wanted: impl FnOnce() -> bool) -> bool {
+        let ended = self.len();
+        running == 0 || running.max(ended) < GATHERED_MIN || (ended >= 2 * running && slots_are_wanted())
     }
 
     /// The report to send: the one that was not answered, or else the next.
@@ -147,7 +156,31 @@ fn cut(text: &str, limit: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use escapement_domain::identifier::{ExecutionId, TenantId};
+    use escapement_domain::timestamp::Timestamp;
+
     use super::*;
+
+    #[test]
+    fn ends_wait_for_others_only_among_many() {
+        let is_urgent = |ended: usize, running, slots_are_wanted| {
+            let result = AttemptResult {
+                execution: ExecutionId(1),
+                tenant: TenantId(1),
+                token: 1,
+                started_at: Timestamp(0),
+                finished_at: Timestamp(0),
+                outcome: AttemptOutcome::Succeeded(None),
+                usage: None,
+            };
+            let outbox = Outbox { ended: vec![result; ended].into(), ..Outbox::default() };
+            outbox.is_urgent(running, || slots_are_wanted)
+        };
+        assert!(is_urgent(1, 3, false), "one of few");
+        assert!(is_urgent(200, 0, false), "no other will come");
+        assert!(is_urgent(200, 56, true) && !is_urgent(200, 56, false));
+        assert!(!is_urgent(100, 156, true) && !is_urgent(250, 6, false));
+    }
 
     #[test]
     fn a_text_is_cut_between_two_characters() {
