@@ -6,6 +6,8 @@
 //! frames and files, which call this for their contents.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
+use bincode::enc::write::SizeWriter;
+use bincode::error::EncodeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -97,9 +99,13 @@ impl From<CodecError> for std::io::Error {
 /// # Errors
 /// [`CodecError::Malformed`] when the value cannot be represented.
 pub(crate) fn encode<T: Serialize>(record: Record, value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = vec![record.version()];
-    bincode::serde::encode_into_std_write(value, &mut bytes, CONFIGURATION)
-        .map_err(|error| CodecError::Malformed { record, reason: error.to_string() })?;
+    let malformed = |error: EncodeError| CodecError::Malformed { record, reason: error.to_string() };
+    // Counted first: entries are large and of few parts, and a buffer that grows copies them again and again.
+    let mut size = SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, CONFIGURATION).map_err(malformed)?;
+    let mut bytes = Vec::with_capacity(1 + size.bytes_written);
+    bytes.push(record.version());
+    bincode::serde::encode_into_std_write(value, &mut bytes, CONFIGURATION).map_err(malformed)?;
     Ok(bytes)
 }
 

@@ -35,7 +35,8 @@ pub struct Options {
     /// Commands in one entry, in bytes.
     pub entry_bytes: usize,
     /// Entries proposed and not yet answered. While they are, later proposals gather: few make large
-    /// entries and much throughput, more hide a long way between the nodes.
+    /// entries and much throughput, more hide a long way between the nodes. After an entry of many
+    /// commands the next one waits for its answer, for 20 ms at the most.
     pub entries_in_flight: usize,
     /// Commands that wait to be proposed; one more is refused as busy.
     pub queue_commands: usize,

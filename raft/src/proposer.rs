@@ -25,6 +25,11 @@ use crate::member::NodeId;
 use crate::options::Options;
 use crate::runtime::{self, Instant};
 
+/// Commands in one entry that tell of a crowd. More of it gains by one large entry next than by two small ones.
+const CROWD_MIN: usize = 16;
+/// How long the next entry waits for that of a crowd: where the nodes are far apart, waiting is the greater cost.
+const CROWD_WAIT: Duration = Duration::from_millis(20);
+
 /// A command that a majority has on disk and this node has applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
@@ -155,13 +160,14 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self, mut queue: mpsc::Receiver<Pending>) {
-        let mut flying = FuturesUnordered::new();
+        let (mut flying, mut not_before) = (FuturesUnordered::new(), None);
         loop {
+            not_before = not_before.filter(|_| !flying.is_empty());
             let room = flying.len() < self.options.entries_in_flight;
             tokio::select! {
                 biased;
                 Some(entry) = flying.next() => self.answer(entry),
-                first = self.first(&mut queue), if room => {
+                first = self.first(&mut queue, not_before), if room => {
                     let Some(first) = first else { break };
                     if !flying.is_empty() {
                         // Whoever is about to propose gets to share this entry; its answer is due
@@ -169,6 +175,8 @@ impl Worker {
                         tokio::task::yield_now().await;
                     }
                     let callers = self.gather(first, &mut queue);
+                    let is_crowd = (CROWD_MIN..ENTRY_COMMANDS_MAX).contains(&callers.len()) && self.carried.is_none();
+                    not_before = is_crowd.then(|| runtime::now() + CROWD_WAIT);
                     flying.push(self.submit(callers).await);
                 }
             }
@@ -178,7 +186,14 @@ impl Worker {
         }
     }
 
-    async fn first(&mut self, queue: &mut mpsc::Receiver<Pending>) -> Option<Pending> {
+    async fn first(
+        &mut self,
+        queue: &mut mpsc::Receiver<Pending>,
+        not_before: Option<Instant>,
+    ) -> Option<Pending> {
+        if let Some(instant) = not_before {
+            tokio::time::sleep_until(instant).await;
+        }
         match self.carried.take() {
             Some(carried) => Some(carried),
             None => queue.recv().await,

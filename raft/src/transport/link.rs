@@ -32,6 +32,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How often a connection is looked at while answers are due.
 const LOOK: Duration = Duration::from_millis(250);
+/// Answers that are due on a connection that counts as busy.
+const BUSY_MIN: usize = 32;
+/// How long a request waits there for others: until the timer's next millisecond.
+const GATHER: Duration = Duration::from_micros(200);
 
 /// A connection is given up after so much silence while answers are due.
 pub(super) const fn silence(lane: Lane) -> Duration {
@@ -258,7 +262,10 @@ impl Connection {
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
-                    Some(request) => next = Some(request),
+                    Some(request) => {
+                        next = Some(request);
+                        self.gather(target.handshake.lane).await;
+                    }
                     None => return None,
                 },
                 _ = look.tick() => match self.silent() {
@@ -274,6 +281,14 @@ impl Connection {
                     _ => {}
                 },
             }
+        }
+    }
+
+    /// Lets further requests come that can share a write, where many clients are at work: a write, and waking the reader, cost
+    /// more than a request.
+    async fn gather(&self, lane: Lane) {
+        if lane == Lane::Application && self.waiting.lock().len() >= BUSY_MIN {
+            tokio::time::sleep(GATHER).await;
         }
     }
 

@@ -191,6 +191,8 @@ async fn write_answers<W: AsyncWrite + Unpin>(
 ) -> std::io::Result<()> {
     while let Some(answer) = queue.recv().await {
         frame::write(&mut to, &answer).await?;
+        // The commands of one entry are answered together, and can share a write.
+        tokio::task::yield_now().await;
         while let Ok(answer) = queue.try_recv() {
             frame::write(&mut to, &answer).await?;
         }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use escapement_raft::{Address, Lane, MemoryNetwork, Message, Passage, Weather};
+use futures::future::join_all;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
@@ -88,6 +90,45 @@ fn a_leader_that_hears_nobody_is_replaced_though_all_hear_it() {
         }
         assert_eq!(cluster.leader(&[0, 1, 2]), Some(new), "nothing was wrong with it");
     });
+}
+
+/// Every message takes so long.
+struct Apart(Duration);
+
+impl Weather for Apart {
+    fn passage(&self, _from: u64, _to: u64, _lane: Lane, _message: Message) -> Passage {
+        Passage::After(self.0)
+    }
+}
+
+/// Proposes `first` commands at once, and then two more, 2 ms apart. Says whether these two share an entry, and how long the
+/// earlier one took.
+#[expect(clippy::disallowed_methods, reason = "it measures the time that stands still")]
+fn later_ones_share_an_entry(first: usize, one_way: Duration) -> (bool, Duration) {
+    let mut found = (false, Duration::ZERO);
+    simulate(3, async {
+        let cluster = InMemory::form_on(MemoryNetwork::under(Arc::new(Apart(one_way)))).await;
+        cluster.propose(&[0, 1, 2], "before").await;
+        let group = &cluster.nodes[cluster.leader(&[0, 1, 2]).expect("it has committed")].0;
+        let after = async |milliseconds| {
+            sleep(Duration::from_millis(milliseconds)).await;
+            let begun = tokio::time::Instant::now();
+            let index = group.propose(Bytes::from_static(b"a")).await.unwrap().index;
+            (index, begun.elapsed())
+        };
+        let (_, one, other) = tokio::join!(join_all((0..first).map(|_| after(0))), after(2), after(4));
+        found = (one.0 == other.0, one.1);
+    });
+    found
+}
+
+#[test]
+fn what_comes_after_a_crowd_waits_for_it_unless_the_nodes_are_far_apart() {
+    let (near, far) = (Duration::from_millis(4), Duration::from_millis(50));
+    assert!(!later_ones_share_an_entry(1, near).0);
+    assert!(later_ones_share_an_entry(50, near).0);
+    let (_, took) = later_ones_share_an_entry(50, far);
+    assert!(took < far * 3, "{took:?} is nearly two round trips");
 }
 
 /// A leader dies when everybody knows that a fifth voter comes, and before anybody knows that it has come.
