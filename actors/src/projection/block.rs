@@ -15,8 +15,6 @@ pub const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 const VERSION: u8 = 1;
 const HASH_BYTES: usize = 32;
-/// Bytes that most headers stay below, with the lengths around them.
-const USUAL_HEADER_BYTES: usize = 128;
 /// Bytes of a header, which holds names of people and requests; generous, since only what is fetched can exceed it.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 
@@ -28,17 +26,16 @@ pub(super) fn begin(previous: Hash) -> Vec<u8> {
     bytes
 }
 
-/// Returns a record as it lies in a block.
-pub(super) fn frame(record: &Record) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(USUAL_HEADER_BYTES + record.body.len() + HASH_BYTES);
-    bytes.extend_from_slice(&[0; 4]);
-    codec::encode_into(version_of(&record.body), &record.header, &mut bytes);
-    let header_bytes = bytes.len() - 4;
-    bytes[..4].copy_from_slice(&length(header_bytes));
-    bytes.extend_from_slice(&length(record.body.len()));
-    bytes.extend_from_slice(&record.body);
-    bytes.extend_from_slice(&record.hash.0);
-    bytes
+/// Puts a record behind those of a block, however long that gets.
+pub(super) fn put(record: &Record, block: &mut Vec<u8>) {
+    let begin = block.len();
+    block.extend_from_slice(&[0; 4]);
+    codec::encode_into(version_of(&record.body), &record.header, block);
+    let header_bytes = block.len() - begin - 4;
+    block[begin..begin + 4].copy_from_slice(&length(header_bytes));
+    block.extend_from_slice(&length(record.body.len()));
+    block.extend_from_slice(&record.body);
+    block.extend_from_slice(&record.hash.0);
 }
 
 fn length(bytes: usize) -> [u8; 4] {
@@ -52,7 +49,8 @@ fn length(bytes: usize) -> [u8; 4] {
 pub fn pack(records: &[Record]) -> Vec<(u64, Vec<u8>)> {
     let mut blocks: Vec<(u64, Vec<u8>)> = Vec::new();
     for record in records {
-        let frame = frame(record);
+        let mut frame = Vec::new();
+        put(record, &mut frame);
         match blocks.last_mut() {
             Some((_, block)) if block.len() + frame.len() <= BLOCK_BYTES_MAX => {
                 block.extend_from_slice(&frame)

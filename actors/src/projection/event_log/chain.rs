@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Hash, Record};
+use escapement_domain::record::{ChainHead, Record};
 
 use super::super::block::{self, BLOCK_BYTES_MAX};
 use super::segments::{FullBlock, Growth, OpenGrowth};
@@ -61,25 +61,23 @@ impl Chain {
 
     /// Appends a record that follows the head.
     pub(super) fn append(&mut self, record: &Record) {
-        let frame = block::frame(record);
         let head = self.head;
         self.head = ChainHead { sequence: record.header.sequence, hash: record.hash };
-        match &mut self.open {
-            Some(open) if open.bytes.len() + frame.len() <= BLOCK_BYTES_MAX => {
-                open.bytes.extend_from_slice(&frame)
-            }
-            open => {
-                let begun = OpenBlock::with(head, &frame);
-                if let Some(block) = open.replace(begun) {
-                    self.full.insert(block.first, block.filled(head.sequence, false));
-                }
-            }
+        let open = self.open.get_or_insert_with(|| OpenBlock::after(head));
+        let before = open.bytes.len();
+        block::put(record, &mut open.bytes);
+        if open.bytes.len() > BLOCK_BYTES_MAX && open.first <= head.sequence {
+            self.full.insert(open.first, open.filled(before, head.sequence, false));
+            // The next block takes over the buffer, which has grown once.
+            open.bytes.splice(..before, block::begin(head.hash));
+            open.bytes.shrink_to(2 * BLOCK_BYTES_MAX);
+            (open.first, open.written) = (head.sequence + 1, 0);
         }
         if record.ends_tenant()
             && let Some(block) = self.open.take()
         {
             // What comes after it has nothing in common with what is erased.
-            self.full.insert(block.first, block.filled(self.head.sequence, true));
+            self.full.insert(block.first, block.filled(block.bytes.len(), self.head.sequence, true));
         }
     }
 
@@ -129,9 +127,9 @@ impl Chain {
         }
     }
 
-    /// Bytes of the open block.
+    /// Bytes that the open block takes.
     pub(super) fn open_bytes(&self) -> usize {
-        self.open.as_ref().map_or(0, |open| open.bytes.len())
+        self.open.as_ref().map_or(0, |open| open.bytes.capacity())
     }
 
     /// Lets go of the open block if the disk has it; the next record loads it again.
@@ -143,14 +141,12 @@ impl Chain {
 }
 
 impl OpenBlock {
-    fn with(before: ChainHead, frame: &[u8]) -> Self {
-        let previous: Hash = before.hash;
-        let mut bytes = block::begin(previous);
-        bytes.extend_from_slice(frame);
-        Self { first: before.sequence + 1, bytes, written: 0 }
+    fn after(head: ChainHead) -> Self {
+        Self { first: head.sequence + 1, bytes: block::begin(head.hash), written: 0 }
     }
 
-    fn filled(self, last: u64, ends_tenant: bool) -> FullBlock {
-        FullBlock { first: self.first, last, bytes: self.bytes.into(), found: false, ends_tenant }
+    /// Its first `length` bytes, which end with the record `last`.
+    fn filled(&self, length: usize, last: u64, ends_tenant: bool) -> FullBlock {
+        FullBlock { first: self.first, last, bytes: self.bytes[..length].into(), found: false, ends_tenant }
     }
 }

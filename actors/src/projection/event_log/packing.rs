@@ -16,6 +16,8 @@ const VERBATIM: u8 = 0;
 const PARTED: u8 = 1;
 /// Bytes of a record's hash that are kept.
 const KEPT: usize = 4;
+/// Bytes before each header: two lengths and a version.
+const BEFORE_HEADER: usize = 9;
 /// Bytes of one part in clear: a record that has a block to itself, and its header.
 const PART_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX;
 
@@ -40,7 +42,14 @@ fn verbatim(block: &[u8]) -> Vec<u8> {
 
 fn parted(block: &[u8]) -> Option<Vec<u8>> {
     let (previous, frames) = block::open(block).ok()?;
-    let (mut headers, mut digests, mut bodies, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0_u32);
+    let (mut count, mut header_bytes, mut body_bytes) = (0, 0, 0);
+    for frame in frames.clone() {
+        let Frame { header, body, .. } = frame?;
+        (count, header_bytes, body_bytes) = (count + 1, header_bytes + header.len(), body_bytes + body.len());
+    }
+    let mut headers = Vec::with_capacity(count * BEFORE_HEADER + header_bytes);
+    let mut digests = Vec::with_capacity(count * (size_of::<Hash>() + KEPT));
+    let mut bodies = Vec::with_capacity(body_bytes);
     for frame in frames {
         let Frame { header, body, hash } = frame?;
         for length in [header.len(), body.len()] {
@@ -52,9 +61,9 @@ fn parted(block: &[u8]) -> Option<Vec<u8>> {
         digests.extend_from_slice(&digest_of(body).0);
         digests.extend_from_slice(&hash.0[..KEPT]);
         bodies.extend_from_slice(body);
-        count += 1;
     }
-    let mut bytes = vec![PARTED];
+    let (count, mut bytes) = (u32::try_from(count).ok()?, Vec::with_capacity(block.len()));
+    bytes.push(PARTED);
     let proof = [&previous.0[..], &count.to_be_bytes(), &digests, &headers].concat();
     parts::put(&proof, &mut bytes);
     parts::put(&bodies, &mut bytes);

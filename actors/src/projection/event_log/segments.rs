@@ -327,7 +327,8 @@ impl Segments {
             let open =
                 last_segment.filter(|(_, segment)| !segment.finished && segment.length < SEGMENT_BYTES);
             let (name, at) = open.map_or((first.first, 0), |(first, segment)| (first, segment.length));
-            let mut bytes = Vec::new();
+            // Packed they are shorter, and what is not written to takes no memory.
+            let mut bytes = Vec::with_capacity(growth.full.iter().map(|block| block.bytes.len()).sum());
             for block in &growth.full {
                 let pack = if block.found { packing::pack_found } else { packing::pack };
                 let (numbers, packed) = ((block.first, block.last), pack(&block.bytes));

@@ -268,16 +268,15 @@ impl CapturedOutput {
         if waiting.bytes + bytes > WAITING_BYTES_MAX && !even_if_full {
             return false;
         }
-        let key = |pack| (execution, line.attempt, pack);
-        let pack = match *open {
-            Some(pack) if waiting.packs.contains_key(&key(pack)) => pack,
-            Some(pack) => pack.saturating_add(1),
-            None => 0,
-        };
-        *open = Some(pack);
         waiting.bytes += bytes;
-        waiting.owners.insert(execution, tenant);
-        Arc::make_mut(waiting.packs.entry(key(pack)).or_default()).push(line);
+        let key = |pack| (execution, line.attempt, pack);
+        if let Some(lines) = open.and_then(|pack| waiting.packs.get_mut(&key(pack))) {
+            Arc::make_mut(lines).push(line);
+        } else {
+            let pack = *open.insert(open.map_or(0, |pack| pack.saturating_add(1)));
+            waiting.owners.insert(execution, tenant);
+            Arc::make_mut(waiting.packs.entry(key(pack)).or_default()).push(line);
+        }
         if waiting.bytes >= FLUSH_BYTES {
             self.wake.notify_one();
         }

@@ -12,6 +12,7 @@ use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 use parking_lot::{Mutex, RwLock};
+use serde::Serialize;
 
 use super::super::frames::{self, Placed};
 use super::super::{keys, parts};
@@ -96,9 +97,9 @@ fn invalid(detail: String) -> io::Error {
 }
 
 /// What a frame holds: packs that lie together, and whose they are, if that is known.
-fn payload(owner: Option<TenantId>, together: &Together) -> Vec<u8> {
+fn payload(owner: Option<TenantId>, together: &[(PackKey, impl Serialize)]) -> Vec<u8> {
     let mut payload = Vec::new();
-    parts::put(&codec::encode(together), &mut payload);
+    parts::put(&codec::encode(&together), &mut payload);
     payload.extend(owner.into_iter().flat_map(|owner| owner.0.to_be_bytes()));
     payload
 }
@@ -200,12 +201,12 @@ impl Packs {
         sorted.sort_by_key(|(owner, key, _)| (*owner, **key));
         let mut rest = sorted.into_iter().peekable();
         while let Some(owner) = rest.peek().map(|(owner, ..)| *owner) {
-            let (mut together, mut size) = (Together::new(), 0);
+            let (mut together, mut size) = (Vec::new(), 0);
             while let Some((_, key, pack)) =
                 rest.next_if(|(next, ..)| *next == owner && size < TOGETHER_BYTES)
             {
                 size += pack.iter().map(|line| line.text.len()).sum::<usize>();
-                together.push((*key, pack.to_vec()));
+                together.push((*key, pack.as_slice()));
             }
             let at = kept.length + bytes.len() as u64;
             let places = together.iter().zip(0..);

@@ -2,7 +2,7 @@
 
 use escapement_domain::record::ChainHead;
 
-use super::super::block::{Walk, begin, frame};
+use super::super::block::{Walk, begin, put};
 use super::super::keys;
 use super::*;
 
@@ -52,7 +52,7 @@ fn rewrite(block: &mut (Vec<u8>, Vec<u8>), change: impl Fn(&mut Vec<escapement_d
     let mut bytes = begin(walk.previous());
     let mut records: Vec<_> = walk.map(|record| record.expect("intact")).collect();
     change(&mut records);
-    records.iter().for_each(|record| bytes.extend_from_slice(&frame(record)));
+    records.iter().for_each(|record| put(record, &mut bytes));
     block.1 = bytes;
 }
 
