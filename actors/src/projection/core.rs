@@ -25,6 +25,8 @@ pub(super) struct Core {
     pub(super) history: OnceLock<Arc<dyn History>>,
     /// The log index up to which everything is in the models, without a gap.
     pub(super) folded: watch::Sender<u64>,
+    /// The log index up to which somebody waits for everything to be in the models.
+    pub(super) awaited: watch::Sender<u64>,
     /// The log index up to which everything is on the disk.
     pub(super) synced: watch::Sender<u64>,
     /// The log index up to which somebody wants everything on the disk.
@@ -82,6 +84,7 @@ impl Core {
             output: CapturedOutput::open(storage.clone(), files.clone()).map_err(Failure::Files)?,
             history: OnceLock::new(),
             folded: watch::Sender::new(0),
+            awaited: watch::Sender::new(0),
             synced: watch::Sender::new(0),
             wanted: watch::Sender::new(0),
             load: watch::Sender::default(),
@@ -92,6 +95,13 @@ impl Core {
             storage,
             files,
         })
+    }
+
+    /// Has the entries up to `index` folded as soon as they are there.
+    pub(super) fn hurry(&self, index: u64) {
+        if index > *self.folded.borrow() {
+            self.awaited.send_if_modified(|awaited| index > std::mem::replace(awaited, index.max(*awaited)));
+        }
     }
 
     /// Remembers the first failure.

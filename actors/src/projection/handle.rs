@@ -76,6 +76,7 @@ impl Projections {
     /// Resolves when every record of the entries up to `index` is in the models: not before, while records are missing.
     pub fn wait_folded(&self, index: u64) -> BoxFuture<'static, Result<(), Arc<Failure>>> {
         let core = self.0.clone();
+        core.hurry(index);
         Box::pin(async move { core.until(&core.folded, |folded| *folded >= index).await })
     }
 
@@ -97,6 +98,7 @@ impl Projections {
     /// When the projections failed or stopped.
     pub fn synced(&self, index: u64) -> BoxFuture<'static, io::Result<()>> {
         let core = self.0.clone();
+        core.hurry(index);
         core.wanted.send_if_modified(|wanted| index > std::mem::replace(wanted, index.max(*wanted)));
         Box::pin(async move {
             let reached = core.until(&core.synced, |synced| *synced >= index).await;

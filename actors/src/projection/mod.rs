@@ -24,6 +24,7 @@ mod failure;
 mod figures;
 mod frames;
 mod handle;
+mod intake;
 mod keys;
 mod letting_go;
 mod listing;

@@ -13,7 +13,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::record::{ChainHead, Record};
 use futures::future::BoxFuture;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use super::base::{Base, IncomingBase};
@@ -22,6 +22,7 @@ use super::core::{Core, Load};
 use super::event_log::{Appended, FetchError, LogFlush};
 use super::executions::Flush;
 use super::failure::{Failure, FetchFault};
+use super::intake::Intake;
 use super::models::{Models, ModelsFlush};
 use super::writing::write;
 use crate::machine::Applied;
@@ -38,8 +39,8 @@ const TICKS_TO_FLUSH: u64 = 2;
 const TICKS_TO_SYNC: u64 = 4;
 /// Ticks to wait after a fetch that brought nothing.
 const TICKS_TO_FETCH: u64 = 1;
-/// Entries that are folded before the pipeline looks at anything else.
-const ENTRIES_AT_ONCE: usize = 64;
+/// Ticks after the start for which a write waits for entries to be applied again.
+const TICKS_TO_REPLAY: u64 = 40;
 /// Records that are folded before other actors get their turn.
 const FOLDED_AT_ONCE: usize = 64;
 /// Records that are folded between two pauses while the models are built again.
@@ -71,12 +72,14 @@ type Batch = (LogFlush, ModelsFlush, u64);
 /// The pipeline's own state. It holds no truth: another one goes on from the storage.
 pub(super) struct Runner {
     core: Arc<Core>,
-    entries: mpsc::UnboundedReceiver<Applied>,
+    intake: Intake,
     wanted: watch::Receiver<u64>,
     catch_up: CatchUp,
     seen: u64,
     /// How many of the records that were published it has looked at.
     heard: u64,
+    /// The last entry of which records were recovered from the event log.
+    recovered: u64,
     ticks: u64,
     writing: Option<(BoxFuture<'static, Result<(), Failure>>, Batch)>,
     /// The log index up to which everything was written.
@@ -109,10 +112,11 @@ impl Runner {
         catch_up.expect(seen, heads);
         Self {
             wanted: core.wanted.subscribe(),
-            entries,
+            intake: Intake::new(entries, core.awaited.subscribe()),
             catch_up,
             seen,
             heard,
+            recovered: 0,
             ticks: 0,
             writing: None,
             written: 0,
@@ -144,7 +148,6 @@ impl Runner {
         let core = self.core.clone();
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut entries = Vec::with_capacity(ENTRIES_AT_ONCE);
         loop {
             tokio::select! {
                 biased;
@@ -156,11 +159,9 @@ impl Runner {
                 () = core.output.pressed() => self.flush_due = true,
                 outcome = settled(&mut self.fetching) => self.end_fetch(outcome)?,
                 (outcome, ()) = settled(&mut self.fetching_base) => self.take_piece(outcome).await?,
-                count = self.entries.recv_many(&mut entries, ENTRIES_AT_ONCE) => {
-                    if count == 0 {
-                        return self.finish().await;
-                    }
-                    self.fold_in_slices(entries.drain(..)).await?;
+                entries = self.intake.next() => {
+                    let Some(entries) = entries else { return self.finish().await };
+                    self.fold_in_slices(entries).await?;
                     self.publish();
                 }
             }
@@ -182,7 +183,9 @@ impl Runner {
         for tenant in core.log.heads().into_keys() {
             let from = core.models.read().folded(tenant).sequence + 1;
             for record in core.log.walk_from(tenant, from) {
-                core.models.write().fold(&record?, &*core.storage)?;
+                let record = record?;
+                core.models.write().fold(&record, &*core.storage)?;
+                self.recovered = self.recovered.max(record.header.log_index);
                 folded += 1;
                 if core.models.read().unflushed >= FLUSH_NOW {
                     self.write_all(Flush::At(self.ticks)).await?;
@@ -196,13 +199,15 @@ impl Runner {
         }
         if folded > 0 {
             tracing::info!(folded, "records of the event log were folded that the read models did not have");
+        }
+        if folded > 0 && self.seen >= self.recovered {
             self.write_all(Flush::At(self.ticks)).await?;
         }
         Ok(true)
     }
 
     /// Lets the actors on this thread go first, again and again: attempts wait for them, and nobody waits long for this.
-    async fn fold_in_slices(&mut self, entries: impl Iterator<Item = Applied>) -> Result<(), Failure> {
+    async fn fold_in_slices(&mut self, entries: Vec<Applied>) -> Result<(), Failure> {
         let mut folded = FOLDED_AT_ONCE;
         for applied in entries {
             for records in applied.records.chunks(FOLDED_AT_ONCE) {
@@ -286,7 +291,9 @@ impl Runner {
         let wanted = (*self.core.synced.borrow() < wanted && wanted <= folded).then_some(wanted);
         let unflushed = self.core.models.read().unflushed;
         let write_wanted = wanted.is_some_and(|index| self.written < index);
-        if self.writing.is_none() && (unflushed >= FLUSH_NOW || self.flush_due || write_wanted) {
+        // A crash may have left only some records of the last entries, which checkpoints must not tell an audit to be whole.
+        let is_due = self.flush_due && (self.seen >= self.recovered || self.ticks >= TICKS_TO_REPLAY);
+        if self.writing.is_none() && (unflushed >= FLUSH_NOW || is_due || write_wanted) {
             self.begin_write(Flush::At(self.ticks));
         }
         let sync_wanted = wanted.is_some_and(|index| self.written >= index);
@@ -366,7 +373,7 @@ impl Runner {
 
     /// Folds what has come, writes everything, and syncs it.
     async fn finish(&mut self) -> Result<(), Failure> {
-        while let Ok(applied) = self.entries.try_recv() {
+        for applied in self.intake.take_all() {
             self.fold(&applied.records)?;
             self.end_entry(&applied)?;
         }

@@ -441,3 +441,22 @@ fn the_log_waits_while_too_much_is_not_folded() {
         assert_eq!((projections.lag(), projections.backlog()), (0, 0));
     });
 }
+
+/// A crash may have left one tenant's events of an entry and not another's. To an audit, checkpoints behind it say that those were lost.
+#[test]
+fn checkpoints_wait_for_the_entries_whose_records_were_recovered() {
+    let (world, before) = folded(|world| world.play(&(0..40).collect::<Vec<u8>>()));
+    let (storage, machine) = (Arc::new(FakeStorage::with(before.files())), Arc::<Machine>::default());
+    let reached = || checkpoints(&*storage).expect("memory").expect("there").get(&ACME).map(|at| at.sequence);
+    local(async {
+        tokio::time::pause();
+        let projections =
+            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("intact");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(reached(), None);
+        world.replayed_on(&machine, 0);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(reached(), Some(world.head(ACME).sequence));
+        projections.stop().await.expect("written");
+    });
+}

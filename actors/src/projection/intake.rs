@@ -1,0 +1,154 @@
+//! When applied entries are folded: at once, but for a burst that nobody is waiting to read.
+//!
+//! A burst is when attempts are due and the processors are short. Its records are folded a moment later and together, which also
+//! costs less. Invariant: whoever waits for an entry to be folded never waits for that moment.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Sleep, sleep};
+
+use crate::machine::Applied;
+
+/// Entries that are taken before the pipeline looks at anything else.
+const ENTRIES_AT_ONCE: usize = 64;
+/// Records that are a burst when they come at once.
+const BURST_MIN: usize = 128;
+/// Records that are held back at the most.
+const HELD_MAX: usize = 4_096;
+/// How long they are held back at the most.
+const DELAY: Duration = Duration::from_millis(50);
+
+/// See the [module](self).
+pub(super) struct Intake {
+    entries: mpsc::UnboundedReceiver<Applied>,
+    /// The log index up to which somebody waits.
+    awaited: watch::Receiver<u64>,
+    held: Vec<Applied>,
+    /// Runs while something is held back.
+    delay: Option<Pin<Box<Sleep>>>,
+}
+
+impl Intake {
+    pub(super) fn new(entries: mpsc::UnboundedReceiver<Applied>, awaited: watch::Receiver<u64>) -> Self {
+        Self { entries, awaited, held: Vec::new(), delay: None }
+    }
+
+    /// The entries to fold next, in order; none when no more will come. Nothing is lost if the future is dropped.
+    pub(super) async fn next(&mut self) -> Option<Vec<Applied>> {
+        if self.held.is_empty() && self.entries.recv_many(&mut self.held, ENTRIES_AT_ONCE).await == 0 {
+            return None;
+        }
+        while self.may_wait() {
+            let delay = self.delay.get_or_insert_with(|| Box::pin(sleep(DELAY)));
+            let goes_on = tokio::select! {
+                biased;
+                () = delay => false,
+                changed = self.awaited.changed() => changed.is_ok(),
+                count = self.entries.recv_many(&mut self.held, ENTRIES_AT_ONCE) => count > 0,
+            };
+            if !goes_on {
+                break;
+            }
+        }
+        self.delay = None;
+        Some(std::mem::take(&mut self.held))
+    }
+
+    /// Every entry that has come.
+    pub(super) fn take_all(&mut self) -> Vec<Applied> {
+        let mut all = std::mem::take(&mut self.held);
+        all.extend(std::iter::from_fn(|| self.entries.try_recv().ok()));
+        all
+    }
+
+    fn may_wait(&mut self) -> bool {
+        let records: usize = self.held.iter().map(|applied| applied.records.len()).sum();
+        let awaited = *self.awaited.borrow_and_update();
+        (BURST_MIN..HELD_MAX).contains(&records)
+            && self.held.len() < ENTRIES_AT_ONCE
+            && self.held.iter().all(|applied| applied.index > awaited && !applied.restored)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::event::Event;
+    use escapement_domain::identifier::TenantId;
+    use escapement_domain::record::{Hash, Record, RecordHeader};
+    use escapement_domain::timestamp::Timestamp;
+    use futures::FutureExt as _;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    fn entry(index: u64, records: usize) -> Applied {
+        let header = RecordHeader {
+            tenant: TenantId(1),
+            sequence: 1,
+            log_index: index,
+            ordinal: 0,
+            at: Timestamp(0),
+            ahead_ms: 0,
+            actor: "".into(),
+            correlation_id: "".into(),
+            command: None,
+            stream: None,
+            corrections: 0,
+        };
+        let event = Event::WindowAdvanced { commands: Timestamp(0), keys: Timestamp(0) };
+        let record = Record::chain(header, event, Hash::default());
+        Applied { index, records: vec![record; records].into(), restored: false }
+    }
+
+    fn intake() -> (Intake, mpsc::UnboundedSender<Applied>, watch::Sender<u64>) {
+        let ((publish, entries), awaited) = (mpsc::unbounded_channel(), watch::Sender::new(0));
+        (Intake::new(entries, awaited.subscribe()), publish, awaited)
+    }
+
+    /// The indexes of what is to be folded without any time passing.
+    fn at_once(intake: &mut Intake) -> Vec<u64> {
+        intake.next().now_or_never().flatten().iter().flatten().map(|applied| applied.index).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_is_held_back_for_a_moment_however_often_one_looks() {
+        let (mut intake, publish, _awaited) = intake();
+        publish.send(entry(1, BURST_MIN - 1)).expect("heard");
+        assert_eq!(at_once(&mut intake), [1]);
+        publish.send(entry(2, BURST_MIN)).expect("heard");
+        assert!(timeout(DELAY * 3 / 4, intake.next()).await.is_err());
+        publish.send(entry(3, 1)).expect("heard");
+        let held = timeout(DELAY / 2, intake.next()).await.expect("in time").expect("entries");
+        assert_eq!(held.iter().map(|applied| applied.index).collect::<Vec<_>>(), [2, 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_held_back_that_is_awaited_or_too_much() {
+        let (mut intake, publish, awaited) = intake();
+        publish.send(entry(1, BURST_MIN)).expect("heard");
+        assert!(at_once(&mut intake).is_empty());
+        awaited.send_replace(2);
+        assert_eq!(at_once(&mut intake), [1]);
+        publish.send(entry(2, BURST_MIN)).expect("heard");
+        assert_eq!(at_once(&mut intake), [2], "it was awaited before it came");
+        publish.send(entry(3, BURST_MIN)).expect("heard");
+        assert!(at_once(&mut intake).is_empty());
+        publish.send(entry(4, HELD_MAX)).expect("heard");
+        assert_eq!(at_once(&mut intake), [3, 4]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_is_held_back_is_there_at_the_end() {
+        let (mut intake, publish, _awaited) = intake();
+        publish.send(entry(1, BURST_MIN)).expect("heard");
+        assert!(at_once(&mut intake).is_empty());
+        publish.send(entry(2, 1)).expect("heard");
+        assert_eq!(intake.take_all().len(), 2);
+        publish.send(entry(3, BURST_MIN)).expect("heard");
+        drop(publish);
+        assert_eq!(at_once(&mut intake), [3]);
+        assert!(intake.next().await.is_none());
+    }
+}
