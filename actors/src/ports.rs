@@ -31,6 +31,10 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Timestamp;
     /// Time since an arbitrary start of this process; never goes back and counts time in suspend.
     fn monotonic(&self) -> Duration;
+    /// Resolves when the wall clock should show `instant`, or a little later. A step of the clock meanwhile does not change the wait.
+    fn sleep_until(&self, instant: Timestamp) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(instant.since(self.now()).into()))
+    }
 }
 
 /// Random numbers.

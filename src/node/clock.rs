@@ -1,21 +1,54 @@
 //! The operating system's clock and entropy behind the ports: the only place that reads them.
 
+use std::io;
 use std::time::Duration;
 
 use escapement_actors::ports::{Clock, Entropy};
 use escapement_domain::timestamp::Timestamp;
+use futures::future::BoxFuture;
 use rand::Rng;
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
+use tokio::net::unix::pipe::Receiver;
+
+/// The shortest wait that is worth a timer of the system. Where instants follow each other more closely, those that tokio's coarser
+/// timers bring together share an entry of the log.
+const EXACT_MIN: Duration = Duration::from_millis(3);
 
 /// The operating system's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
+#[expect(clippy::disallowed_methods, reason = "this is the adapter behind the port")]
+fn since_epoch() -> Duration {
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Waits on a timer of the system: those of tokio end up to two milliseconds late. `wait` must not be zero, which disarms it.
+async fn sleep_exactly(wait: Duration) -> io::Result<()> {
+    let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
+    let it_value = Timespec::try_from(wait).map_err(io::Error::other)?;
+    let once = Itimerspec { it_interval: Timespec::default(), it_value };
+    timerfd_settime(&timer, TimerfdTimerFlags::empty(), &once)?;
+    // It becomes readable as a pipe does, and tokio has no other safe way to watch a descriptor.
+    Receiver::from_owned_fd_unchecked(timer)?.readable().await
+}
+
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the adapter behind the port")]
     fn now(&self) -> Timestamp {
-        let since_epoch =
-            std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        Timestamp(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
+        Timestamp(i64::try_from(since_epoch().as_millis()).unwrap_or(i64::MAX))
+    }
+
+    fn sleep_until(&self, instant: Timestamp) -> BoxFuture<'static, ()> {
+        let instant = Duration::from_millis(u64::try_from(instant.0).unwrap_or(0));
+        Box::pin(async move {
+            let wait = instant.saturating_sub(since_epoch());
+            // A node that has no descriptor left still fires.
+            if wait < EXACT_MIN || sleep_exactly(wait).await.is_err() {
+                tokio::time::sleep(wait).await;
+            }
+        })
     }
 
     /// `CLOCK_BOOTTIME` of clock_gettime(2): it counts suspend, so that a lease does not outlive a closed lid.
@@ -47,6 +80,16 @@ mod tests {
     fn monotonic_time_does_not_go_back() {
         let earlier = SystemClock.monotonic();
         assert!(SystemClock.monotonic() >= earlier);
+    }
+
+    #[tokio::test]
+    async fn a_sleep_ends_and_never_before_its_instant() {
+        for millis in [-5, 0, 1, 2, 3, 4, 20] {
+            let instant = Timestamp(SystemClock.now().0 + millis);
+            let slept = tokio::time::timeout(Duration::from_secs(30), SystemClock.sleep_until(instant));
+            slept.await.expect("it ends");
+            assert!(SystemClock.now() >= instant, "{millis} ms ahead");
+        }
     }
 
     #[test]

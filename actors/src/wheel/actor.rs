@@ -375,12 +375,13 @@ impl WheelActor {
             }
             ctx.cancel_future(handle);
         }
-        let handle = ctx.run_later(Duration::from_millis(wait), |actor, ctx| {
+        let alarm = wrap_future(self.parts.clock.sleep_until(wanted));
+        let handle = ctx.spawn(alarm.map(|(), actor: &mut Self, ctx| {
             if let Some(turning) = &mut actor.turning {
                 turning.alarm = None;
             }
             actor.turn(ctx);
-        });
+        }));
         turning.alarm = Some((wanted, handle));
     }
 }
