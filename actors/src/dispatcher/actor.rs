@@ -18,6 +18,7 @@ use escapement_domain::task::action::Action;
 use futures::stream;
 
 use super::attempts::{Attempts, Presence, Running};
+use super::cadence::{Cadence, LINGER};
 use super::draining::Draining;
 use super::lease::Lease;
 use super::orders::{Granted, Work, granted, held, token_of};
@@ -39,9 +40,6 @@ const RENEWALS_MAX: u32 = 2;
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 /// The shortest and the longest pause before a report is sent again.
 const REPORT_PAUSES_MS: (u64, u64) = (50, 250);
-
-/// How long ends wait for those of other attempts: each report is an entry of the log, synced on a majority.
-const REPORT_LINGER: Duration = Duration::from_millis(10);
 
 /// How do you stand?
 pub(super) struct Look;
@@ -74,6 +72,7 @@ pub(super) struct DispatcherActor {
     next_renewal: Option<SpawnHandle>,
     reporting: bool,
     lingering: Option<SpawnHandle>,
+    cadence: Cadence,
     report_failures: u32,
     pub(super) draining: Option<Draining>,
     _lifeline: Lifeline,
@@ -94,6 +93,7 @@ impl DispatcherActor {
             next_renewal: None,
             reporting: false,
             lingering: None,
+            cadence: Cadence::default(),
             report_failures: 0,
             draining: None,
             _lifeline: lifeline,
@@ -296,11 +296,15 @@ impl DispatcherActor {
             return;
         }
         let slots_are_wanted = || self.parts.machine.read(|replica| !replica.queue().is_empty());
-        if self.outbox.is_urgent(self.attempts.running.len(), slots_are_wanted) {
+        let (now, ended) = (self.now(), self.outbox.len());
+        let is_stream = self.cadence.is_stream(now);
+        if self.outbox.is_urgent(self.attempts.running.len(), is_stream, slots_are_wanted) {
+            self.cadence.sent_at_once(now);
             self.report_now(ctx);
         } else if self.lingering.is_none() {
-            self.lingering = Some(ctx.run_later(REPORT_LINGER, |actor, ctx| {
+            self.lingering = Some(ctx.run_later(LINGER, move |actor, ctx| {
                 actor.lingering = None;
+                actor.cadence.sent_late(actor.now(), actor.outbox.len() > ended);
                 actor.report_now(ctx);
             }));
         }

@@ -11,6 +11,7 @@
 
 mod actor;
 mod attempts;
+mod cadence;
 mod draining;
 mod lease;
 mod orders;

@@ -49,11 +49,18 @@ impl Outbox {
         self.ended.len() + self.in_flight.as_ref().map_or(0, |report| report.results.len())
     }
 
-    /// Whether the ends should be reported at once, without waiting for those of the attempts that are `running`. Where work waits
-    /// for their slots, they go when a third of the attempts is left: that keeps the node busy until new ones are granted.
-    pub(super) fn is_urgent(&self, running: usize, slots_are_wanted: impl FnOnce() -> bool) -> bool {
+    /// Whether the ends should be reported at once, without waiting for those of the attempts that are `running`, or for the next of a
+    /// stream. Where work waits for their slots, they go when a third of the attempts is left: that keeps the node busy until new ones
+    /// are granted.
+    pub(super) fn is_urgent(
+        &self,
+        running: usize,
+        is_stream: bool,
+        slots_are_wanted: impl FnOnce() -> bool,
+    ) -> bool {
         let ended = self.len();
-        running == 0 || running.max(ended) < GATHERED_MIN || (ended >= 2 * running && slots_are_wanted())
+        let is_alone = running == 0 || running.max(ended) < GATHERED_MIN;
+        (is_alone && !is_stream) || ((is_alone || ended >= 2 * running) && slots_are_wanted())
     }
 
     /// The report to send: the one that was not answered, or else the next.
@@ -163,7 +170,7 @@ mod tests {
 
     #[test]
     fn ends_wait_for_others_only_among_many() {
-        let is_urgent = |ended: usize, running, slots_are_wanted| {
+        let outbox = |ended: usize| {
             let result = AttemptResult {
                 execution: ExecutionId(1),
                 tenant: TenantId(1),
@@ -173,9 +180,11 @@ mod tests {
                 outcome: AttemptOutcome::Succeeded(None),
                 usage: None,
             };
-            let outbox = Outbox { ended: vec![result; ended].into(), ..Outbox::default() };
-            outbox.is_urgent(running, || slots_are_wanted)
+            Outbox { ended: vec![result; ended].into(), ..Outbox::default() }
         };
+        let is_urgent = |ended, running, wanted| outbox(ended).is_urgent(running, false, || wanted);
+        let in_stream = |ended, running, wanted| outbox(ended).is_urgent(running, true, || wanted);
+        assert!(!in_stream(1, 0, false) && in_stream(1, 0, true) && in_stream(1, 3, true));
         assert!(is_urgent(1, 3, false), "one of few");
         assert!(is_urgent(200, 0, false), "no other will come");
         assert!(is_urgent(200, 56, true) && !is_urgent(200, 56, false));
