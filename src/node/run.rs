@@ -242,6 +242,7 @@ async fn serve(plan: Plan, listener: TcpListener, log_runtime: &Runtime) -> Resu
     let files = DiskFiles::below(&place.data).encrypted_with(data_keys).with_archive(archive.as_ref());
     let files = files.map_err(system("the archive cannot be used"))?;
     let machine = Arc::<Machine>::default();
+    log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
     let reloader = source.map(|source| Arc::new(Reloader::new(place.id, source, config.clone())));
     let started = Node::start(Parts {
         node: place.id,

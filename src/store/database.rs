@@ -28,6 +28,8 @@ const SEGMENT_BYTES: usize = 2 << 20;
 const CLEANED_EVERY_MS: u64 = 2_000;
 /// The least and the most bytes of the memtable at which a merge is due.
 const MERGE_BYTES: (usize, usize) = (2 << 20, 64 << 20);
+/// Bytes of the memtable up to which a merge that is due waits for a pause in the writes.
+const URGENT_BYTES: usize = 32 << 20;
 /// The key under which sled has the last generation of the journal that is merged.
 const MERGED: &str = "merged";
 
@@ -157,6 +159,10 @@ impl Database {
 
     pub(super) fn is_merge_due(&self) -> bool {
         self.memtables.read().active.bytes() >= self.merge_at.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_merge_urgent(&self) -> bool {
+        self.memtables.read().active.bytes() >= self.merge_at.load(Ordering::Relaxed).max(URGENT_BYTES)
     }
 
     /// Whether merges have fallen so far behind that writers are to wait for one.

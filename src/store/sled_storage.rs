@@ -116,8 +116,9 @@ impl SledStorage {
         let (synced, merged) = (disk.clone(), disk.clone());
         let syncer = Syncer::start(wrap(Box::new(move || synced.database.sync())), disk.poison.clone());
         let merger = Merger::start(move |cause| match cause {
-            Cause::Woken if !merged.database.is_merge_due() => Ok(()),
-            Cause::Woken | Cause::TimeIsUp => merged.change("merge", Database::merge),
+            Cause::Woken if !merged.database.is_merge_urgent() => Ok(()),
+            Cause::Calm if !merged.database.is_merge_due() => Ok(()),
+            Cause::Woken | Cause::Calm | Cause::TimeIsUp => merged.change("merge", Database::merge),
         });
         Ok(Self { syncer: syncer.map_err(failed)?, merger: Arc::new(merger.map_err(failed)?), disk })
     }

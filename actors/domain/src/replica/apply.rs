@@ -9,8 +9,8 @@ use crate::answer::{Accepted, Answer, Rejection};
 use crate::codec::Since;
 use crate::command::{Choice, Client, Command, Origin, Request};
 use crate::event::{Correcting, Event};
-use crate::execution::state::{Holder, Occurrence};
-use crate::identifier::TenantId;
+use crate::execution::state::{Execution, Holder, Occurrence};
+use crate::identifier::{TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::timestamp::{Stamp, Timestamp};
@@ -79,6 +79,14 @@ pub(super) struct Step<'a> {
     records: &'a mut Vec<Record>,
 }
 
+/// Where the task of an event was last seen; `open` is the event's execution.
+fn likely_slot(event: &Event, open: Option<&Arc<Execution>>) -> Option<u32> {
+    match event {
+        Event::TaskScheduled { slot, .. } | Event::TaskSkipped { slot, .. } => Some(*slot),
+        _ => open.map(|open| open.slot),
+    }
+}
+
 /// What cannot be scheduled, and why.
 fn unschedulable(pointer: &Arc<str>, detail: &Arc<str>) -> Rejection {
     Rejection::Unschedulable { pointer: pointer.clone(), detail: detail.clone() }
@@ -105,7 +113,8 @@ impl<'a> Step<'a> {
         let Some(head) = self.replica.tenants.get(tenant.0 as usize).map(|tenant| tenant.head) else {
             return;
         };
-        let slot = event.task().map(|task| self.replica.index.get(tenant, task));
+        let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
+        let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let stream = slot.map(|slot| {
             let task = slot.and_then(|slot| self.replica.tasks.get(slot));
             let stream = task.map(|task| task.stream).unwrap_or_default();
@@ -115,7 +124,7 @@ impl<'a> Step<'a> {
             // Who did it is told by a node, for many at once.
             (Some(activity), _) => (activity.subject.clone(), activity.correlation_id.clone()),
             (None, Some(client)) => (client.subject.clone(), client.correlation_id.clone()),
-            (None, None) => (Arc::default(), self.correlation_of(&event)),
+            (None, None) => (Arc::default(), self.correlation_of(&event, open)),
         };
         // A correction is the first of what comes after it.
         let corrected = matches!(event, Event::Corrected(Correcting::Clock { .. }));
@@ -167,8 +176,16 @@ impl<'a> Step<'a> {
         outcome
     }
 
-    /// What the scheduler does goes back to the request that its execution goes back to.
-    fn correlation_of(&self, event: &Event) -> Arc<str> {
+    /// The slot of a task. Looking at the likely one costs less than searching among many names.
+    fn slot_of(&self, tenant: TenantId, task: TaskId, likely: Option<u32>) -> Option<u32> {
+        let has_it = |slot: &u32| {
+            self.replica.tasks.get(*slot).is_some_and(|found| (found.tenant, found.id) == (tenant, task))
+        };
+        likely.filter(has_it).or_else(|| self.replica.index.get(tenant, task))
+    }
+
+    /// What the scheduler does goes back to the request that its execution goes back to. `open` is the event's execution.
+    fn correlation_of(&self, event: &Event, open: Option<&Arc<Execution>>) -> Arc<str> {
         let backfill = match event {
             Event::TaskScheduled { occurrence: Occurrence::Backfill { backfill, .. }, .. } => Some(backfill),
             Event::BackfillEnded { backfill, .. } => Some(backfill),
@@ -186,11 +203,7 @@ impl<'a> Step<'a> {
         {
             return publication.correlation_id.clone();
         }
-        event
-            .execution()
-            .and_then(|execution| self.replica.executions.get(&execution))
-            .map(|execution| execution.correlation_id.clone())
-            .unwrap_or_default()
+        open.map(|execution| execution.correlation_id.clone()).unwrap_or_default()
     }
 
     /// Makes the client's tenant known.
