@@ -230,7 +230,7 @@ async fn serve(plan: Plan, listener: TcpListener, log_runtime: &Runtime) -> Resu
     let Plan { config, node: place, directory, keys, vault, membership, greeting, once, source } = plan;
     let data_keys = data_keys(&config, &place.data, &vault, Arc::new(SystemEntropy))?;
     let directory = cleared(directory, data_keys.as_ref()).await;
-    let metrics = Metrics::new(place.id.0);
+    let (metrics, machine) = (Metrics::new(place.id.0), Arc::<Machine>::default());
     let traces = Tracing::start(&config.traces_of(place.id), &metrics).map_err(RunError::Traces)?;
     let tls = config.load_tls(&place)?;
     let (transport, formation) = peers(&config, (&place, &tls), &directory, membership, log_runtime).await?;
@@ -241,7 +241,6 @@ async fn serve(plan: Plan, listener: TcpListener, log_runtime: &Runtime) -> Resu
     let archive = config.storage.archive.as_ref().map(|archive| archive.below(&format!("node-{}", place.id)));
     let files = DiskFiles::below(&place.data).encrypted_with(data_keys).with_archive(archive.as_ref());
     let files = files.map_err(system("the archive cannot be used"))?;
-    let machine = Arc::<Machine>::default();
     log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
     let reloader = source.map(|source| Arc::new(Reloader::new(place.id, source, config.clone())));
     let started = Node::start(Parts {
