@@ -73,6 +73,7 @@ pub fn draw(chance: &mut Chance, now: Timestamp, aligned: bool) -> Definition {
         end_at: chance.per_mille(80).then(|| now.plus(Span(chance.between(60_000, 200_000)))),
         pause_after_failures: None,
         notify: Vec::new(),
+        author: None,
         max_runs: chance.per_mille(80).then(|| u32::try_from(chance.between(1, 12)).unwrap_or(1)),
         max_concurrent: claims.max_concurrent,
     };

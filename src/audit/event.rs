@@ -412,6 +412,7 @@ fn cancel_cause(cause: CancelCause) -> &'static str {
         CancelCause::Superseded => "superseded",
         CancelCause::TaskDeleted => "task_deleted",
         CancelCause::OutOfTime => "execution_timeout",
+        CancelCause::OwnerDisabled { .. } => "owner_disabled",
     }
 }
 

@@ -10,6 +10,9 @@ pub(super) fn security_data(event: &SecurityEvent) -> Value {
     match event {
         SecurityEvent::SecretPut { name, version, .. } => json!({ "secret": name, "version": version }),
         SecurityEvent::SecretDeleted { name, .. } => json!({ "secret": name }),
+        SecurityEvent::SecretScopeChanged { name, scope, .. } => {
+            json!({ "secret": name, "labels": scope.labels, "owners": scope.owners })
+        }
         SecurityEvent::ApiKeyCreated { key, .. } => {
             json!({
                 "api_key": key.name,

@@ -1,10 +1,11 @@
 //! `secret`: what tasks need and nobody is to read.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use escapement_domain::limits::SECRET_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -13,19 +14,58 @@ use super::failure::Failure;
 use super::listing::ListOptions;
 use super::screen::{Screen, field, note, when};
 use super::table::Table;
+use super::token::parse_label;
 use super::zone::Zone;
 
 const PUT_EXAMPLES: &str = "\
 Examples:
   escapement secret put runner-token < token.txt
   printf %s \"$TOKEN\" | escapement secret put runner-token
-  escapement secret put deploy-key -f ~/.ssh/deploy
+  escapement secret put deploy-key -f ~/.ssh/deploy --allow-owner key:deploy
 
 A task names it in the URL, headers or body of a call, or in the arguments, variables or standard input of a program:
   \"headers\": { \"Authorization\": \"Bearer {{secrets.runner-token}}\" }
 
 The value is sealed with the cluster's master key, opened only where an attempt begins, and hidden in its output. The line end of \
-a single line is not part of the value. This replaces a secret of this name; attempts that begin from now on have the new value.";
+a single line is not part of the value. This replaces a secret of this name; attempts that begin from now on have the new value. Its \
+scope is kept unless --allow-label or --allow-owner is given.";
+
+const SCOPE_EXAMPLES: &str = "\
+Examples:
+  escapement secret scope runner-token --allow-label team=qa --allow-owner ada
+  escapement secret scope runner-token --clear
+
+This replaces the whole scope. Tasks outside it fail from their next attempt on. A secret without a scope can be used by everybody \
+who may write a task, except API keys that are limited to labels. Everybody who may use a secret can read it.";
+
+/// Who may use a secret.
+#[derive(Debug, Args)]
+pub(super) struct ScopeOptions {
+    /// Allow API keys that are limited to this label; if repeated, to all of these labels
+    #[arg(long = "allow-label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    labels: Vec<(String, String)>,
+    /// Allow the tasks of this user, or of the API key `key:NAME`; can be repeated
+    #[arg(long = "allow-owner", value_name = "SUBJECT")]
+    owners: Vec<String>,
+}
+
+impl ScopeOptions {
+    /// The field `allow`; null if no option was given.
+    fn to_json(&self) -> Result<Value, Failure> {
+        if self.labels.is_empty() && self.owners.is_empty() {
+            return Ok(Value::Null);
+        }
+        let mut labels = BTreeMap::new();
+        for (name, value) in &self.labels {
+            if labels.insert(name, value).is_some_and(|earlier| earlier != value) {
+                return Err(Failure::stopped(format!(
+                    "--allow-label: `{name}` has two values; to allow several keys, list them with --allow-owner key:NAME"
+                )));
+            }
+        }
+        Ok(json!({ "labels": labels, "owners": self.owners }))
+    }
+}
 
 /// Commands on secrets.
 #[derive(Debug, Subcommand)]
@@ -39,6 +79,20 @@ pub(super) enum SecretCommand {
         /// Read the value from this file [default: standard input]
         #[arg(short, long, value_name = "FILE")]
         file: Option<PathBuf>,
+        #[command(flatten)]
+        scope: ScopeOptions,
+    },
+    /// Set who may use a secret, without changing its value
+    #[command(after_long_help = SCOPE_EXAMPLES)]
+    Scope {
+        /// The secret's name
+        #[arg(value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        scope: ScopeOptions,
+        /// Remove the scope
+        #[arg(long, conflicts_with_all = ["labels", "owners"], required_unless_present_any = ["labels", "owners"])]
+        clear: bool,
     },
     /// List secrets, without their values
     List(ListOptions),
@@ -53,10 +107,20 @@ pub(super) enum SecretCommand {
 impl SecretCommand {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Put { name, file } => {
-                let body = json!({ "value": value(file.as_deref())? }).to_string();
-                let request = Request::put(["api", "secrets", &name]).keyed()?.body(body);
+            Self::Put { name, file, scope } => {
+                let allow = scope.to_json()?;
+                let mut body = json!({ "value": value(file.as_deref())? });
+                // Nodes of earlier releases refuse the field, even if it is null.
+                if !allow.is_null() {
+                    body["allow"] = allow;
+                }
+                let request = Request::put(["api", "secrets", &name]).keyed()?.body(body.to_string());
                 screen.answer(&client.ask(&request).await?, put)
+            }
+            Self::Scope { name, scope, clear } => {
+                let body = json!({ "allow": if clear { json!({}) } else { scope.to_json()? } });
+                let request = Request::put(["api", "secrets", &name]).keyed()?.body(body.to_string());
+                screen.answer(&client.ask(&request).await?, scoped)
             }
             Self::List(options) => screen.list(&client.ask(&options.request("secrets")).await?, table),
             Self::Delete { name } => {
@@ -104,18 +168,33 @@ fn put(secret: &Value, _: Zone) -> String {
     format!("secret {name}, version {version}: tasks name it as {{{{secrets.{name}}}}}\n")
 }
 
+fn scoped(secret: &Value, _: Zone) -> String {
+    format!("scope of secret {}: {}\n", field(secret, "/name"), scope_of(secret))
+}
+
+fn scope_of(secret: &Value) -> String {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let labels = secret["allow"]["labels"].as_object().into_iter().flatten();
+    let labels: Vec<String> = labels.map(|(name, value)| format!("{name}={}", text(value))).collect();
+    let keys = (!labels.is_empty()).then(|| format!("keys limited to {}", labels.join(" and ")));
+    let owners = secret["allow"]["owners"].as_array().into_iter().flatten().map(text);
+    let all: Vec<String> = keys.into_iter().chain(owners).collect();
+    if all.is_empty() { "none".into() } else { all.join(", ") }
+}
+
 fn table(secrets: &[Value], zone: Zone) -> String {
     if secrets.is_empty() {
         return "no secrets; keep one with `escapement secret put NAME < FILE`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
-    let mut table = Table::new(["NAME", ">VERSION", &changed, "BY"]);
+    let mut table = Table::new(["NAME", ">VERSION", &changed, "BY", "SCOPE"]);
     for secret in secrets {
         table.row([
             field(secret, "/name"),
             field(secret, "/version"),
             when(secret, "/updated_at", zone),
             field(secret, "/updated_by"),
+            scope_of(secret),
         ]);
     }
     table.to_string()

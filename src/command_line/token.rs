@@ -263,7 +263,7 @@ fn limits(key: &Value) -> String {
     if all.is_empty() { "-".into() } else { all.join(", ") }
 }
 
-fn parse_label(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
     let label = text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
     label.ok_or_else(|| "a label is written name=value".into())
 }

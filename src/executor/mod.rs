@@ -40,7 +40,7 @@ pub use lease_token::LeaseToken;
 pub use outlet::Outlet;
 pub use process::{LauncherCommand, ProcessExecutor};
 pub use rules::{ProcessPolicy, ProcessRules};
-pub use secrets::{IdTokenSource, SecretSource, with_secrets};
+pub use secrets::{IdTokenSource, SecretGuard, SecretSource, with_secrets};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;
@@ -60,6 +60,8 @@ pub struct ExecutorOptions {
     pub callbacks: Callbacks,
     /// Opens the secrets that actions name.
     pub secrets: SecretSource,
+    /// Decides which of them an attempt may open.
+    pub secret_guard: SecretGuard,
     /// Makes the tokens that actions send their targets.
     pub id_tokens: IdTokenSource,
 }
@@ -112,7 +114,13 @@ pub fn executors(
         ProcessExecutor::new(options.programs, options.work, LauncherCommand::default(), Arc::clone(clock))?;
     let opening = |within: Arc<dyn Executor>| {
         let (secrets, id_tokens) = (options.secrets.clone(), options.id_tokens.clone());
-        Arc::new(secrets::Opening { within, secrets, id_tokens, clock: Arc::clone(clock) })
+        Arc::new(secrets::Opening {
+            within,
+            secrets,
+            guard: options.secret_guard.clone(),
+            id_tokens,
+            clock: Arc::clone(clock),
+        })
     };
     let outlet = Outlet { http: http.clone(), process: process.clone(), clock: Arc::clone(clock) };
     let executors = Executors {

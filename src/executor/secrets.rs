@@ -36,6 +36,9 @@ const IN_PATH: AsciiSet =
 /// Opens a tenant's secret, by its name.
 pub type SecretSource = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
 
+/// Decides whether an attempt may open the secret with this name; the error says why not.
+pub type SecretGuard = Arc<dyn Fn(&AttemptOrder, &str) -> Result<(), String> + Send + Sync>;
+
 /// Makes a token for an audience that says for whom an attempt is made.
 pub type IdTokenSource = Arc<dyn Fn(&AttemptOrder, &str) -> Result<String, String> + Send + Sync>;
 
@@ -46,7 +49,8 @@ pub type IdTokenSource = Arc<dyn Fn(&AttemptOrder, &str) -> Result<String, Strin
 pub fn with_secrets(tenant: &str, source: &SecretSource, text: &str) -> Result<String, String> {
     let mut written = text.to_owned();
     let id_token = |_: &str| Err("only tasks have them".to_owned());
-    Opened { tenant, source, id_token: &id_token, values: BTreeSet::new() }.put(&mut written, as_it_is)?;
+    Opened { tenant, source: &**source, id_token: &id_token, values: BTreeSet::new() }
+        .put(&mut written, as_it_is)?;
     Ok(written)
 }
 
@@ -54,6 +58,7 @@ pub fn with_secrets(tenant: &str, source: &SecretSource, text: &str) -> Result<S
 pub(super) struct Opening {
     pub(super) within: Arc<dyn Executor>,
     pub(super) secrets: SecretSource,
+    pub(super) guard: SecretGuard,
     pub(super) id_tokens: IdTokenSource,
     pub(super) clock: Arc<dyn Clock>,
 }
@@ -71,7 +76,9 @@ impl Executor for Opening {
             Action::Builtin { operation: Operation::Noop, parameters: None },
         );
         let id_token = |audience: &str| (self.id_tokens)(&order, audience);
-        let (tenant, source, values) = (&*order.tenant, &self.secrets, BTreeSet::new());
+        let source =
+            |tenant: &str, name: &str| (self.guard)(&order, name).and_then(|()| (self.secrets)(tenant, name));
+        let (tenant, source, values) = (&*order.tenant, &source, BTreeSet::new());
         let mut opened = Opened { tenant, source, id_token: &id_token, values };
         let done = match &mut action {
             Action::Http(action) => opened.put_into_call(action),
@@ -100,7 +107,7 @@ impl Executor for Opening {
 /// The secrets that an action was found to name.
 struct Opened<'a> {
     tenant: &'a str,
-    source: &'a SecretSource,
+    source: &'a dyn Fn(&str, &str) -> Result<String, String>,
     id_token: &'a dyn Fn(&str) -> Result<String, String>,
     values: BTreeSet<String>,
 }
@@ -296,7 +303,7 @@ mod tests {
     fn a_value_stands_in_each_place_as_it_must() {
         let source = secrets();
         let id_token = |_: &str| Err(String::new());
-        let (tenant, source, values) = ("acme", &source, BTreeSet::new());
+        let (tenant, source, values) = ("acme", &*source, BTreeSet::new());
         let mut opened = Opened { tenant, source, id_token: &id_token, values };
         let named = "{{secrets.token}}";
         let mut action = call(
@@ -313,8 +320,13 @@ mod tests {
     #[tokio::test]
     async fn the_attempt_alone_sees_it() {
         let lines = Lines::new();
-        let opening =
-            Opening { within: Arc::new(Echo), secrets: secrets(), id_tokens: id_tokens(), clock: clock() };
+        let opening = Opening {
+            within: Arc::new(Echo),
+            secrets: secrets(),
+            guard: Arc::new(|_, _| Ok(())),
+            id_tokens: id_tokens(),
+            clock: clock(),
+        };
         let action = call("https://h/", "{{secrets.number}}", "null");
         let run = opening.run(order(Action::Http(action)), lines.clone(), CancellationToken::new());
         let AttemptEnd::Succeeded { result: Some(result) } = run.await.end else { panic!("it succeeds") };
@@ -326,8 +338,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_for_its_target_is_made_for_the_attempt_and_hidden_as_secrets_are() {
-        let opening =
-            Opening { within: Arc::new(Echo), secrets: secrets(), id_tokens: id_tokens(), clock: clock() };
+        let opening = Opening {
+            within: Arc::new(Echo),
+            secrets: secrets(),
+            guard: Arc::new(|_, _| Ok(())),
+            id_tokens: id_tokens(),
+            clock: clock(),
+        };
         let action = call("https://h/", "Bearer {{id_token:https://h}}", "null");
         let run = opening.run(order(Action::Http(action)), Lines::new(), CancellationToken::new());
         let AttemptEnd::Succeeded { result: Some(result) } = run.await.end else { panic!("it succeeds") };
@@ -337,8 +354,13 @@ mod tests {
     #[tokio::test]
     async fn without_its_secret_nothing_is_begun() {
         let lines = Lines::new();
-        let opening =
-            Opening { within: Arc::new(Echo), secrets: secrets(), id_tokens: id_tokens(), clock: clock() };
+        let opening = Opening {
+            within: Arc::new(Echo),
+            secrets: secrets(),
+            guard: Arc::new(|_, _| Ok(())),
+            id_tokens: id_tokens(),
+            clock: clock(),
+        };
         let mut action = ProcessAction::new("/usr/bin/env");
         action.env.insert("KEY".into(), "{{secrets.gone}}".into());
         let run = opening.run(order(Action::Process(action)), lines.clone(), CancellationToken::new());

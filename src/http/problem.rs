@@ -397,6 +397,7 @@ impl From<Rejection> for Problem {
             Rejection::UnknownWorker => conflict("unknown_worker", "Unknown worker"),
             Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant held"),
+            Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
             Rejection::ChangeRefused { pointer, cause, .. } => Self::from((**cause).clone()).about(pointer),

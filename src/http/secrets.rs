@@ -8,11 +8,11 @@ use super::dto::security::{Secret, SecretValue};
 use super::problem::Problem;
 use super::put_answer;
 use super::request::{Call, Content};
-use crate::service::validation::secret_value;
+use crate::service::validation::secret_change;
 
 type Answer = Result<HttpResponse, Problem>;
 
-/// Keeps a secret, or gives it another value. `{{secrets.NAME}}` stands for it in the URL, headers and body of a call, and in the
+/// Creates a secret, or changes its value or scope. `{{secrets.NAME}}` stands for it in the URL, headers and body of a call, and in the
 /// arguments, variables and standard input of a program.
 #[utoipa::path(
     put, path = "/api/secrets/{name}", operation_id = "put_secret", tag = "security",
@@ -25,6 +25,7 @@ type Answer = Result<HttpResponse, Problem>;
         (status = 200, description = "It has this value now", body = Secret),
         (status = 201, description = "It is new", body = Secret),
         (status = 403, description = "It takes an admin"),
+        (status = 404, description = "Only `allow` was sent, and there is no such secret"),
         (status = 409, description = "The node has no master key"),
         (status = 422, description = "Fields are wrong"),
     )
@@ -32,10 +33,10 @@ type Answer = Result<HttpResponse, Problem>;
 pub(super) async fn put(call: Call, body: Content) -> Answer {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
-    let value = secret_value(node).map_err(Problem::invalid)?;
+    let change = secret_change(node).map_err(Problem::invalid)?;
     // Without the content: its digest would be kept.
     let caller = call.writer(None)?;
-    let (view, is_new) = call.service.put_secret(&caller, call.segment("name"), &value).await?;
+    let (view, is_new) = call.service.change_secret(&caller, call.segment("name"), change).await?;
     let location = format!("/api/secrets/{}", view.name);
     Ok(put_answer(is_new, location).json(Secret::from(view)))
 }

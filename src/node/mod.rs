@@ -7,6 +7,7 @@ mod alerter;
 mod allocator;
 pub mod assembly;
 mod backups;
+mod builtin_guard;
 mod callbacks;
 pub mod clock;
 mod custody;

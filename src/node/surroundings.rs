@@ -11,6 +11,7 @@ use rustix::process::geteuid;
 
 use super::assembly::Surroundings;
 use super::backups::backups;
+use super::builtin_guard::BuiltinGuard;
 use super::clock::{SystemClock, SystemEntropy};
 use super::disk::DataDisk;
 use super::observer::MetricsObserver;
@@ -20,7 +21,7 @@ use crate::config::{Config, NodeConfig};
 use crate::executor::{Callbacks, ExecutorOptions, Housekeeping, ProcessPolicy, executors};
 use crate::notification::{MailServer, ProblemLink, Sender};
 use crate::security::{Keys, Vault};
-use crate::service::{Service, id_token_source, secret_source};
+use crate::service::{Service, id_token_source, secret_guard, secret_source};
 use crate::telemetry::{Metrics, Spans, TracedExecutor};
 
 /// What the actors of a node get from the operating system and the configuration.
@@ -35,12 +36,7 @@ pub(super) fn surroundings(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let entropy: Arc<dyn Entropy> = Arc::new(SystemEntropy);
     let execution = config.execution.clone();
-    let programs = match &execution.programs.policy {
-        ProcessPolicy::Any => Programs::Any,
-        ProcessPolicy::Listed(listed) => {
-            Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
-        }
-    };
+    let programs = offered(&execution.programs.policy);
     let callbacks = Callbacks::new(place.id, &place.public_url, clock.clone(), entropy.clone());
     let callbacks = match keys.secret_for("lease tokens") {
         Some(shared) => callbacks.made_from(&shared),
@@ -58,6 +54,7 @@ pub(super) fn surroundings(
         work: place.data.join("work"),
         callbacks: callbacks.clone(),
         secrets,
+        secret_guard: secret_guard(machine.clone()),
         id_tokens,
     };
     let (retention, slots, at) = (Retention::of(&execution), execution.slots, clock.clone());
@@ -65,13 +62,15 @@ pub(super) fn surroundings(
     let (cluster, sender) = (Arc::<str>::from(config.cluster.as_str()), messenger.clone());
     let told = spans.clone();
     let sealing = (vault.clone(), entropy.clone());
+    let keys = keys.clone();
     let make = move |projections: &Projections, service: &Service| -> Result<Executors, String> {
         let backups = backups(cluster, machine.clone(), projections.clone(), at.clone(), sealing);
         let housekeeping = housekeeping(machine, projections.clone(), at.clone(), retention);
         let (executors, outlet) = executors(options, &at, housekeeping, backups, reports(service.clone()))
             .map_err(|error| error.to_string())?;
         sender.go_through(outlet);
-        Ok(traced(executors, &told, &at))
+        let builtin = Arc::new(BuiltinGuard { executor: executors.builtin, service: service.clone(), keys });
+        Ok(traced(Executors { builtin, ..executors }, &told, &at))
     };
     let room = RoomWatch::new(disk, clock.clone(), config.storage.reserve_bytes);
     Surroundings {
@@ -90,6 +89,15 @@ pub(super) fn surroundings(
         warnings: warnings(config, place),
         configuration: None,
         spans: spans.clone(),
+    }
+}
+
+fn offered(policy: &ProcessPolicy) -> Programs {
+    match policy {
+        ProcessPolicy::Any => Programs::Any,
+        ProcessPolicy::Listed(listed) => {
+            Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
+        }
     }
 }
 

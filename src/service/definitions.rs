@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use escapement_domain::event::Event;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
 
 use super::Service;
@@ -49,23 +50,31 @@ impl Service {
         self.settle_read(caller.consistency).await?;
         let task = self.find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(task.tenant, id).await?;
-        let stream = |after, limit| Ok(self.parts.read_models.stream(task.tenant, id, head, after, limit)?);
         let sees_secrets = caller.may_change(&task.owner).is_ok();
         let newest = newest.map_or(task.version, |newest| newest.min(task.version));
         let mut found = Vec::new();
         for version in (1..=newest).rev().take(limit) {
-            let position = first_position(|before| has_begun(version, before, stream))?;
-            let page = stream(position, 1)?;
-            let Some(mut known) = page.records.first().map(read).transpose()?.flatten() else { break };
-            if known.version != version {
-                break;
-            }
+            let Some(mut known) = self.stored_version(task.tenant, id, head, version)? else { break };
             if !sees_secrets {
                 conceal(&mut known.definition.action);
             }
             found.push(known);
         }
         Ok(found)
+    }
+
+    /// One version of a task's definition, unless its event was pruned. `head` is none for a deleted task.
+    pub(super) fn stored_version(
+        &self,
+        tenant: TenantId,
+        id: TaskId,
+        head: Option<Stream>,
+        version: u32,
+    ) -> Result<Option<DefinitionVersion>, ServiceError> {
+        let stream = |after, limit| Ok(self.parts.read_models.stream(tenant, id, head, after, limit)?);
+        let position = first_position(|before| has_begun(version, before, stream))?;
+        let found = stream(position, 1)?.records.first().map(read).transpose()?.flatten();
+        Ok(found.filter(|found| found.version == version))
     }
 }
 

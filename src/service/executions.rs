@@ -16,6 +16,7 @@ use super::history::{
     AttemptWorker, ExecutionPage, ExecutionQuery, ExecutionRow, HistoryError, OutputCursor, OutputLine,
     OutputQuery,
 };
+use super::restricted_output::withheld_notice;
 use super::waiting::waiting_for;
 use crate::security::Permission;
 
@@ -156,6 +157,11 @@ impl Service {
             query.after.map_or(0, |after| if is_behind(after) { after.attempt + 1 } else { after.attempt });
         let wanted = |number: u32| query.attempt.is_none_or(|only| only == number) && number >= begin;
         let mut page = LogPage::default();
+        if self.is_output_withheld(caller, &row).await? {
+            let attempts = row.attempts.iter().filter(|attempt| wanted(attempt.number));
+            page.items.extend(attempts.map(withheld_notice));
+            return Ok(page);
+        }
         for attempt in row.attempts.iter().filter(|attempt| wanted(attempt.number)) {
             // What a worker outside writes is its own.
             let AttemptWorker::Node(node) = attempt.worker else { continue };

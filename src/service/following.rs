@@ -19,6 +19,7 @@ use super::failure::ServiceError;
 use super::history::{
     AttemptRow, AttemptWorker, ExecutionRow, HistoryError, LineStream, OutputCursor, OutputLine, OutputQuery,
 };
+use super::restricted_output::withheld_notice;
 
 /// How long what is not on this node may take to be seen.
 const TICK: Duration = Duration::from_millis(500);
@@ -53,6 +54,8 @@ pub struct Following {
     growth: Option<(u32, BoxStream<'static, ()>)>,
     /// The attempt of which it was told that its node does not answer.
     unreachable: Option<u32>,
+    /// Whether the caller gets a notice in place of the output.
+    is_withheld: bool,
     over: bool,
 }
 
@@ -69,8 +72,19 @@ impl Service {
         after: Option<OutputCursor>,
     ) -> Result<Following, ServiceError> {
         let row = self.execution(caller, id).await?;
+        let is_withheld = self.is_output_withheld(caller, &row).await?;
         let (service, tenant) = (self.clone(), row.tenant);
-        Ok(Following { service, tenant, row, only, after, growth: None, unreachable: None, over: false })
+        Ok(Following {
+            service,
+            tenant,
+            row,
+            only,
+            after,
+            growth: None,
+            unreachable: None,
+            is_withheld,
+            over: false,
+        })
     }
 }
 
@@ -118,6 +132,10 @@ impl Following {
             // What a worker outside writes is its own.
             let AttemptWorker::Node(node) = attempt.worker else { continue };
             let (number, ended) = (attempt.number, attempt.outcome.is_some());
+            if self.is_withheld {
+                self.after = Some(behind(number));
+                return Ok(vec![(withheld_notice(&attempt), behind(number))]);
+            }
             let after = self.after.filter(|after| after.attempt == number);
             let query =
                 OutputQuery { execution: self.row.id, attempt: number, node, after, limit: LINES_AT_ONCE };

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{AttemptOrder, Clock};
-use escapement_domain::security::API_KEY_SUBJECT;
 use serde_json::json;
 
+use super::authorship::key_of;
 use crate::executor::IdTokenSource;
 use crate::security::{ClusterKey, CustomRoles, Keys, Permission, Role, Vault};
 
@@ -24,6 +24,10 @@ pub fn id_token_source(
 ) -> IdTokenSource {
     let issuer = issuer.to_owned();
     Arc::new(move |order: &AttemptOrder, audience| {
+        // The attempt may have been granted just before, or under a format that still starts such attempts.
+        if is_owner_disabled(&machine, order) {
+            return Err(format!("the task's owner `{}` is disabled or revoked", order.owner));
+        }
         let key = ClusterKey::of(&keys, &vault);
         let key =
             key.ok_or("this cluster cannot sign: see security.jwt_key_file and storage.master_key_file")?;
@@ -44,18 +48,20 @@ pub fn id_token_source(
     })
 }
 
+fn is_owner_disabled(machine: &Machine, order: &AttemptOrder) -> bool {
+    machine.read(|replica| {
+        let tenant = replica.tenant_number(&order.tenant);
+        tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &order.owner.as_str().into()))
+    })
+}
+
 /// What the owner of a task may do now. None where that is a person: only their own token says so, and only to whom it is shown.
 fn permissions_of(
     machine: &Machine,
     order: &AttemptOrder,
     custom: &CustomRoles,
 ) -> Option<Vec<&'static str>> {
-    let name = order.owner.strip_prefix(API_KEY_SUBJECT)?;
-    let roles = machine.read(|replica| {
-        let tenant = replica.tenant_number(&order.tenant)?;
-        let (_, stored) = replica.security().api_keys_of(tenant).find(|(known, _)| &***known == name)?;
-        Some(stored.key.roles.clone())
-    })?;
+    let roles = machine.read(|replica| Some(key_of(replica, &order.tenant, &order.owner)?.roles.clone()))?;
     let roles: Vec<Role> = roles.iter().filter_map(|role| custom.named(role).ok()).collect();
     let has = |permission: &&Permission| roles.iter().any(|role| role.has(**permission));
     Some(Permission::ALL.iter().filter(has).map(|permission| permission.name()).collect())

@@ -131,6 +131,10 @@ impl Service {
             return Err(ServiceError::Invalid { faults: vec![Fault { pointer: "/channel".into(), detail }] });
         }
         let (rule, channel) = (json(&wanted.rule)?, json(&wanted.ways)?);
+        let faults = self.channel_secrets_out_of_scope(caller, &channel);
+        if !faults.is_empty() {
+            return Err(ServiceError::Invalid { faults });
+        }
         let vault = &self.parts.vault;
         let channel = if vault.has_key() {
             let sealed = vault.seal(&place(caller.tenant(), name), &channel, self.entropy());

@@ -10,16 +10,18 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::security::StoredSecret;
-use escapement_domain::security::SecurityRequest;
+use escapement_domain::security::{SecretScope, SecurityRequest};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
+use serde_json::json;
 
 use super::Service;
+use super::authorship;
 use super::caller::{Caller, fingerprint};
 use super::concealing::{in_the_clear, texts};
 use super::failure::ServiceError;
-use super::validation::{secret_name, warnings};
+use super::validation::{Fault, secret_name, warnings};
 use crate::executor::SecretSource;
 use crate::security::{Permission, Vault, references, secrets_named};
 
@@ -39,16 +41,28 @@ pub struct SecretView {
     pub updated_at: Timestamp,
     /// From whom.
     pub updated_by: Arc<str>,
+    /// Who may use it.
+    pub scope: SecretScope,
+}
+
+/// A change of a secret. What is absent is kept.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct SecretChange {
+    /// The new value.
+    pub value: Option<String>,
+    /// The new scope; an empty one removes the scope.
+    pub scope: Option<SecretScope>,
 }
 
 impl SecretView {
     fn of(name: &Arc<str>, stored: &StoredSecret) -> Self {
-        let StoredSecret { version, updated_at, updated_by, .. } = stored;
+        let StoredSecret { version, updated_at, updated_by, scope, .. } = stored;
         Self {
             name: name.clone(),
             version: *version,
             updated_at: *updated_at,
             updated_by: updated_by.clone(),
+            scope: scope.clone(),
         }
     }
 }
@@ -82,20 +96,46 @@ impl Service {
         name: &str,
         value: &str,
     ) -> Result<(SecretView, bool), ServiceError> {
+        self.change_secret(caller, name, SecretChange { value: Some(value.to_owned()), scope: None }).await
+    }
+
+    /// Sets the value of a secret, its scope, or both in one step. Returns whether the secret is new.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn change_secret(
+        &self,
+        caller: &Caller,
+        name: &str,
+        change: SecretChange,
+    ) -> Result<(SecretView, bool), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         secret_name(name).map_err(|fault| ServiceError::Invalid { faults: vec![fault] })?;
         self.demand_format(FORMAT, "secrets").await?;
         let vault = &self.parts.vault;
-        let sealed = vault.seal(&place(caller.tenant(), name), value, self.entropy());
-        let value_sealed =
-            sealed.map_err(|locked| ServiceError::Unprepared { reason: locked.to_string() })?;
+        let seal = |value| vault.seal(&place(caller.tenant(), name), value, self.entropy());
+        let sealed = change.value.as_deref().map(seal).transpose();
+        let sealed = sealed.map_err(|locked| ServiceError::Unprepared { reason: locked.to_string() })?;
         let mut caller = caller.clone();
         if let Some(key) = &mut caller.idempotency {
             // The log has the digest: a plain one of a short value could be guessed.
-            let parts = [key.digest, vault.digest(value)].map(|digest| format!("{digest:02x?}"));
-            key.digest = fingerprint(&parts[0], &[&parts[1]]);
+            let value = vault.digest(change.value.as_deref().unwrap_or_default());
+            let digests = [key.digest, value].map(|digest| format!("{digest:02x?}"));
+            let scope = change.scope.as_ref().map(|scope| json!([scope.labels, scope.owners]).to_string());
+            let parts: Vec<&str> = std::iter::once(&*digests[1]).chain(scope.as_deref()).collect();
+            key.digest = fingerprint(&digests[0], &parts);
         }
-        let request = SecurityRequest::PutSecret { name: name.into(), value: value_sealed, since: Since };
+        let request = match (sealed, change.scope) {
+            (value, Some(scope)) => {
+                self.demand_format(authorship::FORMAT, "scopes of secrets").await?;
+                SecurityRequest::ScopeSecret { name: name.into(), value, scope, since: Since }
+            }
+            (Some(value), None) => SecurityRequest::PutSecret { name: name.into(), value, since: Since },
+            (None, None) => {
+                let fault = Fault { pointer: "/value".into(), detail: "`value` is required".into() };
+                return Err(ServiceError::Invalid { faults: vec![fault] });
+            }
+        };
         let carried = self.carry_out(&caller, Intent::Shared(Request::Security(request))).await?;
         let is_new = carried.accepted == Accepted::Secret { version: 1, since: Since };
         // It was put: one that is not there was deleted since.

@@ -49,7 +49,9 @@ impl Service {
         names: &TaskNames,
     ) -> Result<Checked, Vec<Fault>> {
         let purpose = if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create };
-        self.check(caller, node, pointer, purpose, names)
+        let mut checked = self.check(caller, node, pointer, purpose, names)?;
+        self.authorize_new(caller, &mut checked.definition, pointer)?;
+        Ok(checked)
     }
 
     fn check(
@@ -152,7 +154,10 @@ impl Service {
         };
         let checked = self.check(caller, node, pointer, Purpose::Replace { once_at }, names);
         let mut checked = checked.map_err(|faults| ServiceError::Invalid { faults })?;
-        restore(&mut checked.definition.action, &task.definition.open_definition()?.action);
+        let present = task.definition.open_definition()?;
+        restore(&mut checked.definition.action, &present.action);
+        self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer)
+            .map_err(|faults| ServiceError::Invalid { faults })?;
         Ok(checked)
     }
 

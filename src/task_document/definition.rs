@@ -199,6 +199,7 @@ pub(super) fn read(
         max_concurrent: behaviour.max_concurrent,
         pause_after_failures: bounds.pause_after_failures,
         notify: notify.unwrap_or_default(),
+        author: None,
     };
     fits(&definition, field, faults);
     inputs::fits_trigger(&definition, field, faults);

@@ -43,6 +43,7 @@ mod misfires;
 mod narrowing;
 mod notifications;
 mod overlap;
+mod owner_rights;
 mod probes;
 mod processes;
 mod queues;
@@ -54,6 +55,7 @@ mod retries;
 mod roles;
 mod runbooks;
 mod schedules;
+mod secret_scopes;
 mod secrets;
 mod shares;
 #[cfg(feature = "oidc")]

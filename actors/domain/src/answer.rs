@@ -408,6 +408,17 @@ pub enum Rejection {
         /// When the variant came.
         since: Since<14>,
     },
+    /// The task's owner is a disabled user or a revoked API key.
+    #[error(
+        "the task's owner `{owner}` is disabled or revoked: enable the user, create an API key of that name, or \
+         create the task again under another owner"
+    )]
+    OwnerDisabled {
+        /// The owner.
+        owner: Arc<str>,
+        /// When the variant came.
+        since: Since<15>,
+    },
 }
 
 fn in_a_row(tasks: &[TaskId], between: &str) -> String {

@@ -77,6 +77,8 @@ pub const CALENDARS_PER_TASK_MAX: usize = 16;
 pub const SECRETS_MAX: usize = 1_000;
 /// Bytes of a secret's value.
 pub const SECRET_BYTES_MAX: usize = 48 * 1024;
+/// Owners that the scope of one secret lists.
+pub const SECRET_OWNERS_MAX: usize = 64;
 /// API keys of one tenant.
 pub const API_KEYS_MAX: usize = 1_000;
 /// Revoked tokens of one tenant that have not expired.

@@ -86,6 +86,17 @@ pub enum SecurityRequest {
         /// When the variant came.
         since: Since<13>,
     },
+    /// Sets the scope of a secret, and its value in the same step if there is one.
+    ScopeSecret {
+        /// Its name.
+        name: Arc<str>,
+        /// Its value. Without one, the secret must exist.
+        value: Option<Sealed>,
+        /// Who may use it.
+        scope: SecretScope,
+        /// When the variant came.
+        since: Since<15>,
+    },
 }
 
 /// What became of secrets, API keys and tokens.
@@ -160,6 +171,43 @@ pub enum SecurityEvent {
         /// When the variant came.
         since: Since<13>,
     },
+    /// The scope of a secret was set, changed or removed.
+    SecretScopeChanged {
+        /// Its name.
+        name: Arc<str>,
+        /// Who may use it from now on.
+        scope: SecretScope,
+        /// When the variant came.
+        since: Since<15>,
+    },
+}
+
+/// Who may use a secret. The default is no scope: everybody except API keys that are limited to labels.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretScope {
+    /// Labels, each as `name=value`: includes the API keys that are limited to all of them.
+    pub labels: Vec<Arc<str>>,
+    /// Subjects that are included.
+    pub owners: Vec<Arc<str>>,
+}
+
+impl SecretScope {
+    /// Whether it lists nobody, which means that the secret has no scope.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.labels.is_empty() && self.owners.is_empty()
+    }
+
+    /// Whether a subject may use the secret. `label_limit` is that of its API key, and empty for everybody else.
+    #[must_use]
+    pub fn includes(&self, subject: &str, label_limit: &[Arc<str>]) -> bool {
+        if self.is_empty() {
+            return label_limit.is_empty();
+        }
+        let by_labels =
+            !self.labels.is_empty() && self.labels.iter().all(|label| label_limit.contains(label));
+        by_labels || self.owners.iter().any(|owner| **owner == *subject)
+    }
 }
 
 /// The key of a program, as far as it is kept.
@@ -227,6 +275,7 @@ impl SecurityEvent {
         match self {
             Self::SecretPut { .. } => "SecretPut",
             Self::SecretDeleted { .. } => "SecretDeleted",
+            Self::SecretScopeChanged { .. } => "SecretScopeChanged",
             Self::ApiKeyCreated { .. } => "ApiKeyCreated",
             Self::ApiKeyRevoked { .. } => "ApiKeyRevoked",
             Self::ApiKeyUsed { .. } => "ApiKeyUsed",

@@ -192,6 +192,7 @@ impl Reason {
                 "a newer occurrence of the task took its place (overlap: cancel_running)"
             }
             Self::Cancelled(CancelCause::TaskDeleted) => "its task was deleted",
+            Self::Cancelled(CancelCause::OwnerDisabled { .. }) => "its task's owner is disabled or revoked",
             Self::Cancelled(CancelCause::OutOfTime) => GiveUpCause::ExecutionTimeout.explanation(),
             Self::Lost(RequeueCause::LeaseExpired { .. }) => {
                 "its worker was not heard of until the lease was over, and the task is delivered at most once"

@@ -11,8 +11,25 @@ use crate::service::{ApiKeyView, DisabledUserView, RevokedTokenView, SecretView}
 #[derive(Debug, Serialize, ToSchema)]
 #[allow(dead_code, reason = "the shape of a schema")]
 pub(in crate::http) struct SecretValue {
-    /// Any text of at most 49152 bytes; it is never answered.
+    /// Any text of at most 49152 bytes; it is never returned. Required unless `allow` changes an existing secret.
+    #[serde(default)]
     value: String,
+    /// Who may use it in tasks. If it is left out, the scope is kept; `{}` removes it.
+    #[serde(default)]
+    allow: Option<SecretScope>,
+}
+
+/// Who may use a secret: the owners that are listed, and the API keys that are limited to all of the labels.
+#[derive(Debug, Serialize, ToSchema)]
+pub(in crate::http) struct SecretScope {
+    /// Matched against the label limit of the API key that saves a task, never against the task's own labels.
+    #[serde(default)]
+    #[schema(example = json!({"team": "qa"}))]
+    labels: BTreeMap<String, String>,
+    /// Subjects: the `sub` of a token, or `key:NAME` for an API key. At most 64.
+    #[serde(default)]
+    #[schema(example = json!(["ada", "key:deploy"]))]
+    owners: Vec<String>,
 }
 
 /// A secret, without its value.
@@ -27,6 +44,8 @@ pub(in crate::http) struct Secret {
     updated_at: String,
     /// From whom.
     updated_by: String,
+    /// Who may use it. Null if it has no scope: then everybody may, except API keys that are limited to labels.
+    allow: Option<SecretScope>,
 }
 
 /// What is wanted of a new API key.
@@ -160,7 +179,13 @@ impl From<RevokedTokenView> for RevokedToken {
 
 impl From<SecretView> for Secret {
     fn from(view: SecretView) -> Self {
+        let labels = view.scope.labels.iter().filter_map(|label| label.split_once('='));
+        let scope = SecretScope {
+            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            owners: view.scope.owners.iter().map(ToString::to_string).collect(),
+        };
         Self {
+            allow: (!view.scope.is_empty()).then_some(scope),
             name: view.name.to_string(),
             version: view.version,
             updated_at: view.updated_at.to_string(),

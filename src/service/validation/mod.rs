@@ -26,7 +26,7 @@ pub use self::notification::{acknowledgement, notification, notification_name, r
 pub use self::occurrence::{BackfillRange, backfill_range, occurrence_change, pause_terms};
 pub use self::quota::{quota, quota_tenant};
 pub use self::security::{
-    api_key, api_key_name, secret_name, secret_value, token_to_revoke, user_to_disable,
+    api_key, api_key_name, secret_change, secret_name, secret_value, token_to_revoke, user_to_disable,
 };
 pub use crate::json::{Fault, Faults};
 pub use crate::task_document::{

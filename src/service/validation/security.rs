@@ -1,15 +1,16 @@
 //! Reads secrets, API keys and what names tokens.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::limits::{SECRET_BYTES_MAX, TOKEN_ID_BYTES_MAX};
-use escapement_domain::security::KeyLimits;
+use escapement_domain::limits::{SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX};
+use escapement_domain::security::{KeyLimits, SecretScope};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::queue;
 use crate::json::{Fault, Faults, Field, Node, read_object};
 use crate::security::{CustomRoles, Role, SUBJECT_BYTES_MAX};
-use crate::service::WantedApiKey;
+use crate::service::{SecretChange, WantedApiKey};
 use crate::task_document::{labels, name_of};
 
 /// How long an API key may be good.
@@ -36,10 +37,55 @@ pub fn api_key_name(name: &str) -> Result<(), Fault> {
 /// # Errors
 /// Every fault, at least one.
 pub fn secret_value(node: Node<'_>) -> Result<String, Vec<Fault>> {
+    read_object(node, "a secret", |fields, faults| value(&fields.required("value", faults)?, faults))
+}
+
+/// Reads the value of a secret, its scope, or both.
+///
+/// # Errors
+/// Every validation error, at least one.
+pub fn secret_change(node: Node<'_>) -> Result<SecretChange, Vec<Fault>> {
     read_object(node, "a secret", |fields, faults| {
-        let value = fields.required("value", faults);
-        value.and_then(|field| field.text(1..=SECRET_BYTES_MAX, |_| true, "", faults))
+        let allow = fields.take("allow");
+        let written = if allow.is_some() { fields.take("value") } else { fields.required("value", faults) };
+        Some(SecretChange {
+            value: written.and_then(|field| value(&field, faults)),
+            scope: allow.and_then(|field| scope(&field, faults)),
+        })
     })
+}
+
+fn value(field: &Field<'_>, faults: &mut Faults) -> Option<String> {
+    field.text(1..=SECRET_BYTES_MAX, |_| true, "", faults)
+}
+
+fn scope(field: &Field<'_>, faults: &mut Faults) -> Option<SecretScope> {
+    let before = faults.len();
+    let mut fields = field.object(faults)?;
+    let labels = fields.read("labels", faults, key_labels);
+    let owners = fields.read("owners", faults, owners);
+    fields.finish("the scope of a secret", faults);
+    let has_lists = labels.is_some() || owners.is_some();
+    let scope = SecretScope { labels: labels.unwrap_or_default(), owners: owners.unwrap_or_default() };
+    // A script whose list came out empty must not open the secret to everybody.
+    if has_lists && scope.is_empty() && faults.len() == before {
+        faults.add(&field.pointer, "list at least one label or owner, or send `{}` to remove the scope");
+    }
+    Some(scope)
+}
+
+fn owners(field: &Field<'_>, faults: &mut Faults) -> Option<Vec<Arc<str>>> {
+    let elements = field.elements(faults)?;
+    if elements.len() > SECRET_OWNERS_MAX {
+        let found = elements.len();
+        faults.add(
+            &field.pointer,
+            format!("at most {SECRET_OWNERS_MAX} owners are allowed; these are {found}"),
+        );
+        return None;
+    }
+    let owners = elements.iter().filter_map(|owner| owner.line(SUBJECT_BYTES_MAX, faults));
+    Some(owners.map(Arc::from).collect::<BTreeSet<_>>().into_iter().collect())
 }
 
 /// Reads what is wanted of a new API key, whose roles may be among `custom`.

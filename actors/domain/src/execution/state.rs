@@ -284,4 +284,9 @@ pub enum CancelCause {
     TaskDeleted,
     /// The time was over that it may take in all; it then ends as timed out.
     OutOfTime,
+    /// Its next attempt was due while its task's owner was disabled.
+    OwnerDisabled {
+        /// When the variant came.
+        since: Since<15>,
+    },
 }

@@ -344,6 +344,9 @@ impl<'a> Step<'a> {
             else {
                 break;
             };
+            if self.cancel_if_owner_disabled(execution) {
+                continue;
+            }
             let Some(open) = self.replica.executions.get(&execution) else { break };
             let attempt = open.attempts.saturating_add(1);
             let (tenant, task) = (open.tenant, open.task);

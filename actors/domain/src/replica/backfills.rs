@@ -104,6 +104,7 @@ impl Step<'_> {
         within("instants in one backfill", instants.len(), BACKFILL_INSTANTS_MAX)?;
         within("executions of a backfill at once", concurrency as usize, BACKFILL_CONCURRENCY_MAX as usize)?;
         let slot = self.own_task(task)?.slot;
+        self.require_enabled_owner(task)?;
         self.may_open(self.tenant)?;
         let backfill = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let running = self.replica.backfills_of(task).count();

@@ -25,6 +25,7 @@ impl Step<'_> {
 
     pub(super) fn reopen(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
         self.own_task(reopening.task)?;
+        self.require_enabled_owner(reopening.task)?;
         self.may_open(self.tenant)?;
         let id = reopening.execution;
         if let Some(open) = self.replica.executions.get(&id) {

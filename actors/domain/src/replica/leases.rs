@@ -13,7 +13,8 @@ use crate::execution::decide as execution_rules;
 use crate::execution::state::{Execution, Grant, Holder, Stage};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{
-    ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, LEASE_ENDS_PER_COMMAND_MAX, LEASES_PER_COMMAND_MAX,
+    ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, GRANTS_PER_COMMAND_MAX, LEASE_ENDS_PER_COMMAND_MAX,
+    LEASES_PER_COMMAND_MAX,
 };
 use crate::task::rules::Requirement;
 use crate::timestamp::{Span, Timestamp};
@@ -59,8 +60,14 @@ impl Step<'_> {
         within("executions in one lease", most, LEASES_PER_COMMAND_MAX)?;
         self.by_itself(Step::renew_paces);
         let mut leased = Vec::new();
-        while leased.len() < most {
+        for _ in 0..GRANTS_PER_COMMAND_MAX {
+            if leased.len() == most {
+                break;
+            }
             let Some(execution) = self.replica.queue.next_of(self.tenant, queue) else { break };
+            if self.cancel_if_owner_disabled(execution) {
+                continue;
+            }
             let Some(open) = self.replica.executions.get(&execution) else { break };
             let (task, attempt) = (open.task, open.attempts.saturating_add(1));
             self.record(self.tenant, Event::TaskStarted { task, execution, attempt, holder: holder.clone() });
@@ -79,6 +86,7 @@ impl Step<'_> {
         if open.stage != Stage::Queued || !matches!(open.rules.requirement, Requirement::Queue(_)) {
             return Err(Rejection::WrongStatus { status: open.status() });
         }
+        self.require_enabled_owner(open.task)?;
         let (task, attempt) = (open.task, open.attempts.saturating_add(1));
         let holder = Holder::Outside { worker: taking.worker.clone(), lease: taking.lease };
         self.record(self.tenant, Event::TaskStarted { task, execution: id, attempt, holder });

@@ -28,6 +28,7 @@ mod leases;
 pub mod legal_holds;
 mod listeners;
 pub mod notifications;
+mod owners;
 mod pauses;
 pub mod placement;
 mod publications;

@@ -17,7 +17,7 @@ use crate::limits::{
     SECRETS_MAX, TOKEN_KEPT_REVOKED,
 };
 use crate::record::Record;
-use crate::security::{ApiKey, SecurityEvent, SecurityRequest};
+use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, SecurityRequest};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
@@ -35,6 +35,9 @@ pub struct StoredSecret {
     pub updated_at: Timestamp,
     /// From whom.
     pub updated_by: Arc<str>,
+    /// Who may use it.
+    #[serde(with = "Since::<15>")]
+    pub scope: SecretScope,
 }
 
 /// An API key, and who made it.
@@ -114,6 +117,13 @@ impl Security {
         Some((owner.0, self.api_keys.get(owner)?))
     }
 
+    /// The API key that acts as `subject`, if that is the subject of a key which exists.
+    #[must_use]
+    pub fn api_key_of(&self, tenant: TenantId, subject: &str) -> Option<&ApiKey> {
+        let name = subject.strip_prefix(API_KEY_SUBJECT)?;
+        self.api_keys.get(&(tenant, name.into())).map(|stored| &stored.key)
+    }
+
     /// A tenant's API keys, by name.
     pub fn api_keys_of(&self, tenant: TenantId) -> impl Iterator<Item = (&Arc<str>, &StoredApiKey)> {
         of(&self.api_keys, tenant)
@@ -133,7 +143,12 @@ impl Security {
     /// Whether nothing that somebody of a tenant owns runs.
     #[must_use]
     pub fn is_disabled(&self, tenant: TenantId, subject: &Arc<str>) -> bool {
-        !self.disabled_users.is_empty() && self.disabled_users.contains_key(&(tenant, subject.clone()))
+        self.has_disabled_users() && self.disabled_users.contains_key(&(tenant, subject.clone()))
+    }
+
+    /// Whether any tenant has a disabled user.
+    pub(super) fn has_disabled_users(&self) -> bool {
+        !self.disabled_users.is_empty()
     }
 
     /// Those of a tenant who are disabled, by their `sub`.
@@ -167,9 +182,19 @@ impl Replica {
         let security = &mut self.security;
         match event {
             SecurityEvent::SecretPut { name, version, value, .. } => {
-                let (value, version) = (value.clone(), *version);
-                let stored = StoredSecret { value, version, updated_at: at, updated_by: by.clone() };
+                let stored = StoredSecret {
+                    value: value.clone(),
+                    version: *version,
+                    updated_at: at,
+                    updated_by: by.clone(),
+                    scope: security.secret(tenant, name).map(|old| old.scope.clone()).unwrap_or_default(),
+                };
                 security.secrets.insert((tenant, name.clone()), stored);
+            }
+            SecurityEvent::SecretScopeChanged { name, scope, .. } => {
+                if let Some(stored) = security.secrets.get_mut(&(tenant, name.clone())) {
+                    stored.scope = scope.clone();
+                }
             }
             SecurityEvent::SecretDeleted { name, .. } => {
                 security.secrets.remove(&(tenant, name.clone()));
@@ -215,17 +240,9 @@ impl Step<'_> {
         let (tenant, since) = (self.tenant, Since);
         let security = &self.replica.security;
         let (event, accepted) = match request {
-            SecurityRequest::PutSecret { name, value, .. } => {
-                let version = match security.secret(tenant, name) {
-                    Some(stored) => stored.version.saturating_add(1),
-                    None if security.secrets_of(tenant).count() >= SECRETS_MAX => {
-                        return Err(too_many("secrets", SECRETS_MAX));
-                    }
-                    None => 1,
-                };
-                let (name, value) = (name.clone(), value.clone());
-                let event = SecurityEvent::SecretPut { name, version, value, since };
-                (event, Accepted::Secret { version, since })
+            SecurityRequest::PutSecret { name, value, .. } => return self.put_secret(name, value),
+            SecurityRequest::ScopeSecret { name, value, scope, .. } => {
+                return self.scope_secret(name, value.as_ref(), scope);
             }
             SecurityRequest::DeleteSecret { name, .. } => {
                 if security.secret(tenant, name).is_none() {
@@ -275,6 +292,39 @@ impl Step<'_> {
         };
         self.record(tenant, Event::Security(event));
         self.heed_api_key(request);
+        Ok(accepted)
+    }
+
+    fn put_secret(&mut self, name: &Arc<str>, value: &Sealed) -> Result<Accepted, Rejection> {
+        let security = &self.replica.security;
+        let version = match security.secret(self.tenant, name) {
+            Some(stored) => stored.version.saturating_add(1),
+            None if security.secrets_of(self.tenant).count() >= SECRETS_MAX => {
+                return Err(too_many("secrets", SECRETS_MAX));
+            }
+            None => 1,
+        };
+        let event =
+            SecurityEvent::SecretPut { name: name.clone(), version, value: value.clone(), since: Since };
+        self.record(self.tenant, Event::Security(event));
+        Ok(Accepted::Secret { version, since: Since })
+    }
+
+    fn scope_secret(
+        &mut self,
+        name: &Arc<str>,
+        value: Option<&Sealed>,
+        scope: &SecretScope,
+    ) -> Result<Accepted, Rejection> {
+        let accepted = value.map_or(Ok(Accepted::Done), |value| self.put_secret(name, value))?;
+        let Some(stored) = self.replica.security.secret(self.tenant, name) else {
+            return Err(Rejection::NoSuchSecret { name: name.clone(), since: Since });
+        };
+        if stored.scope != *scope {
+            let event =
+                SecurityEvent::SecretScopeChanged { name: name.clone(), scope: scope.clone(), since: Since };
+            self.record(self.tenant, Event::Security(event));
+        }
         Ok(accepted)
     }
 

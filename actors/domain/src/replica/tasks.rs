@@ -149,6 +149,7 @@ impl Step<'_> {
 
     pub(super) fn run(&mut self, task: TaskId) -> Result<Accepted, Rejection> {
         let current = self.own_task(task)?;
+        self.require_enabled_owner(task)?;
         self.may_open(self.tenant)?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let occurrence = Occurrence::Manual(command);

@@ -3,6 +3,7 @@
 //! Numbers that a client writes with a fraction are integers per mille here: nothing replicated computes with floats.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +70,20 @@ pub struct Definition {
     /// Notifications that tell of it, whatever tasks they are about.
     #[serde(with = "Since::<12>")]
     pub notify: Vec<String>,
+    /// Who saved it. Set by the server, never by a client, and only where it affects what the action may do.
+    #[serde(with = "Since::<15>")]
+    pub author: Option<Box<Author>>,
+}
+
+/// The rights with which a definition was saved.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Author {
+    /// The subject that saved it.
+    pub subject: Arc<str>,
+    /// The label limit of its API key, each as `name=value`.
+    pub labels: Vec<Arc<str>>,
+    /// The names of its permissions. Recorded for builtin operations only.
+    pub permissions: Vec<Arc<str>>,
 }
 
 /// What a definition begins with: enough to look for tasks by what people call them, at a fraction of the cost.
@@ -113,6 +128,7 @@ impl Definition {
             max_concurrent: None,
             pause_after_failures: None,
             notify: Vec::new(),
+            author: None,
         }
     }
 

@@ -99,6 +99,7 @@ impl Step<'_> {
         if first.is_empty() && !recalled.cancelled {
             return Err(Rejection::NoSuchTask);
         }
+        first.iter().try_for_each(|ended| self.require_enabled_owner(ended.task))?;
         self.take_up(id, Some(recalled), &first);
         Ok(Accepted::Done)
     }

@@ -26,6 +26,7 @@ mod moves;
 mod notifications;
 mod overlap_and_misfire;
 mod overrides;
+mod owners;
 mod pauses;
 mod placement;
 mod properties;

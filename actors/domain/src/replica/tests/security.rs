@@ -6,7 +6,7 @@ use crate::codec::{self, Since};
 use crate::event::SkipReason;
 use crate::limits::ACTIVITIES_PER_COMMAND_MAX;
 use crate::replica::CLUSTER_TENANT;
-use crate::security::{ApiKey, KeyLimits, SecurityRequest};
+use crate::security::{ApiKey, KeyLimits, SecretScope, SecurityRequest};
 
 /// A world whose members read every format.
 fn world() -> World {
@@ -99,10 +99,9 @@ fn nothing_runs_of_whom_is_disabled_until_they_are_enabled() {
     let skipped =
         |event: &Event| matches!(event, Event::TaskSkipped { reason: SkipReason::OwnerDisabled { .. }, .. });
     assert_eq!(world.count(skipped), 1);
-    let by_hand = world.client(Request::RunTask { task }).expect("others may run it by hand");
-    assert!(matches!(by_hand, Accepted::Execution { status: Status::Queued, .. }));
-    assert_eq!(world.only_open().requested_by.as_deref(), Some("ann"));
     set(&mut world, SecurityRequest::EnableUser { subject: "ann".into(), since: Since });
+    world.client(Request::RunTask { task }).expect("it can be run again");
+    assert_eq!(world.only_open().requested_by.as_deref(), Some("ann"));
     world.now += 1_000;
     assert_eq!(world.fire(task, 1_001_000, Some(1_002_000)), (1, 0, 0), "its only run is still to come");
 }
@@ -162,4 +161,46 @@ fn they_are_part_of_the_state() {
     let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     assert_eq!(restored.security(), world.replica.security());
+}
+
+fn scope(labels: &[&str], owners: &[&str]) -> SecretScope {
+    let list = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect();
+    SecretScope { labels: list(labels), owners: list(owners) }
+}
+
+#[test]
+fn a_scope_survives_new_values_and_snapshots_but_not_deletion() {
+    let mut world = world();
+    let value = || Sealed::in_clear(b"value".to_vec());
+    let qa = scope(&["team=qa"], &["ann"]);
+    let set =
+        |value| SecurityRequest::ScopeSecret { name: "db".into(), value, scope: qa.clone(), since: Since };
+    let put = SecurityRequest::PutSecret { name: "db".into(), value: value(), since: Since };
+    let stored = |world: &World| {
+        restored(&world.replica).security().secret(world.tenant(), "db").expect("it exists").scope.clone()
+    };
+    assert!(matches!(ask(&mut world, "acme", set(None)), Err(Rejection::NoSuchSecret { .. })));
+    ask(&mut world, "acme", set(Some(value()))).expect("created");
+    assert_eq!(world.names(), ["SecretPut", "SecretScopeChanged"]);
+    ask(&mut world, "acme", put.clone()).expect("replaced");
+    assert_eq!(stored(&world), qa);
+    ask(&mut world, "acme", set(None)).expect("unchanged");
+    assert_eq!(world.names(), [""; 0]);
+    ask(&mut world, "acme", SecurityRequest::DeleteSecret { name: "db".into(), since: Since })
+        .expect("deleted");
+    ask(&mut world, "acme", put).expect("created again");
+    assert!(stored(&world).is_empty());
+}
+
+#[test]
+fn a_scope_includes_its_owners_and_the_keys_limited_to_all_of_its_labels() {
+    let limit = |labels| scope(labels, &[]).labels;
+    let scoped = scope(&["team=qa", "stage=test"], &["ann"]);
+    assert!(scoped.includes("ann", &[]));
+    assert!(scoped.includes("key:a", &limit(&["site=eu", "stage=test", "team=qa"])));
+    assert!(!scoped.includes("key:a", &limit(&["team=qa"])));
+    assert!(!scoped.includes("bob", &[]));
+    assert!(!scope(&[], &["ann"]).includes("key:a", &limit(&["team=qa"])));
+    assert!(SecretScope::default().includes("bob", &[]));
+    assert!(!SecretScope::default().includes("key:a", &limit(&["team=qa"])));
 }

@@ -1,0 +1,51 @@
+//! Stops the work of disabled users and revoked API keys.
+//!
+//! Invariant: no attempt starts while the owner of its task is disabled. An execution that is already open is
+//! cancelled when its next attempt would start, so an API key that is replaced in time loses no work. Attempts
+//! that are running are left to finish.
+
+use super::apply::Step;
+use crate::answer::Rejection;
+use crate::codec::Since;
+use crate::execution::decide as execution_rules;
+use crate::execution::state::CancelCause;
+use crate::identifier::{ExecutionId, TaskId};
+use crate::task::state::Task;
+
+/// The format version from which manual starts and open executions are covered, and not only occurrences.
+const ENFORCED_SINCE: u8 = 15;
+
+impl Step<'_> {
+    /// Refuses a manual run, retry or backfill of a task whose owner is disabled.
+    pub(super) fn require_enabled_owner(&self, task: TaskId) -> Result<(), Rejection> {
+        match self.replica.task(self.tenant, task) {
+            Some(task) if self.has_disabled_owner(task) => {
+                Err(Rejection::OwnerDisabled { owner: task.owner.clone(), since: Since })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Cancels a queued execution whose task has a disabled owner. Returns whether it did.
+    pub(super) fn cancel_if_owner_disabled(&mut self, id: ExecutionId) -> bool {
+        // Called for every grant, and most clusters have no disabled user.
+        if !self.replica.security.has_disabled_users() {
+            return false;
+        }
+        let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
+        let task = self.replica.tasks.get(open.slot).filter(|task| task.id == open.task);
+        if !task.is_some_and(|task| self.has_disabled_owner(task)) {
+            return false;
+        }
+        let Some(event) = execution_rules::stop(&open, CancelCause::OwnerDisabled { since: Since }) else {
+            return false;
+        };
+        self.by_itself(|step| step.record(open.tenant, event));
+        self.go_on_after(&open);
+        true
+    }
+
+    fn has_disabled_owner(&self, task: &Task) -> bool {
+        self.replica.format() >= ENFORCED_SINCE && self.replica.security.is_disabled(task.tenant, &task.owner)
+    }
+}

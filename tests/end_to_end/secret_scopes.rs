@@ -1,0 +1,131 @@
+//! A secret is only opened for tasks whose author is in its scope.
+
+use serde_json::{Value, json};
+
+use crate::harness::api::{Api, items};
+use crate::harness::definitions::{await_status, call, manual, replace, run, with};
+use crate::harness::development::Development;
+use crate::harness::program::ask;
+use crate::harness::target::Target;
+use crate::owner_rights::{assert_fails, key, on_format_14, qa, upgrade};
+
+const OUT_OF_SCOPE: &str = "is not in the scope of the secret `token`";
+
+#[track_caller]
+fn put(admin: &Api, body: &Value, status: u16) -> Value {
+    admin.send("PUT", "/api/secrets/token", &[], Some(&body.to_string())).expect(status)
+}
+
+/// A task with the label `team=qa` that sends the secret.
+fn sending(target: &Target) -> Value {
+    let mut task = with(call("sends", &manual(), &target.url("/ok")), qa());
+    task["action"]["headers"] = json!({ "X-Token": "{{secrets.token}}" });
+    task
+}
+
+#[track_caller]
+fn assert_not_saved(api: &Api, method: &str, path: &str, task: &Value) {
+    let refused = api.send(method, path, &[], Some(&task.to_string())).expect(422).to_string();
+    assert!(refused.contains(OUT_OF_SCOPE) && refused.contains("/action/headers/X-Token"), "{refused}");
+}
+
+#[test]
+fn a_scope_is_checked_when_a_task_is_saved_and_when_an_attempt_starts() {
+    let development = Development::start();
+    let target = Target::start();
+    let admin = development.api();
+    let task = sending(&target);
+    let team = key(&admin, "qa", "editor", qa());
+    let editor = key(&admin, "editor", "editor", json!({}));
+    put(&admin, &json!({ "value": "first-value" }), 201);
+    assert_not_saved(&team, "POST", "/api/scheduled-tasks", &task);
+    let of_editor = editor.create_id(&task);
+
+    ask(&admin, &["secret", "scope", "token", "--allow-label", "team=qa"], None).expect(0);
+    let kept = put(&admin, &json!({ "value": "second-value" }), 200);
+    assert_eq!(kept["allow"], json!({ "labels": { "team": "qa" }, "owners": [] }));
+    // The editor's task has the label, and that counts for nothing.
+    assert_fails(&admin, &run(&admin, &of_editor), OUT_OF_SCOPE);
+    assert_not_saved(&editor, "POST", "/api/scheduled-tasks", &task);
+    let renamed = with(task.clone(), json!({ "name": "other" }));
+    assert_not_saved(&editor, "PUT", "/api/scheduled-tasks/by-name/other", &renamed);
+    assert_not_saved(&editor, "POST", "/api/scheduled-tasks/apply", &json!({ "tasks": [renamed] }));
+    assert!(target.calls().is_empty());
+
+    let of_team = team.create_id(&task);
+    replace(&admin, &of_team, &with(task.clone(), json!({ "timeout": "1m" })));
+    await_status(&admin, &run(&admin, &of_team), "succeeded");
+    assert_eq!(target.calls()[0].header("x-token"), "second-value");
+
+    put(&admin, &json!({ "allow": { "owners": ["key:editor"] } }), 200);
+    await_status(&admin, &run(&admin, &of_editor), "succeeded");
+    assert_fails(&admin, &run(&admin, &of_team), OUT_OF_SCOPE);
+    assert!(ask(&admin, &["secret", "list"], None).expect(0).out.contains("key:editor"));
+
+    ask(&admin, &["secret", "scope", "token", "--clear"], None).expect(0);
+    assert_eq!(items(&admin.get("/api/secrets"))[0]["allow"], Value::Null);
+    assert_fails(&admin, &run(&admin, &of_team), OUT_OF_SCOPE);
+}
+
+#[test]
+fn a_label_key_gets_no_secret_through_the_task_of_another_owner_or_an_escaped_name() {
+    let development = Development::start();
+    let target = Target::start();
+    let admin = development.api();
+    let team = key(&admin, "qa", "admin", qa());
+    put(&admin, &json!({ "value": "some-value", "allow": { "owners": ["admin"] } }), 201);
+    let of_admin = format!("/api/scheduled-tasks/{}", admin.create_id(&sending(&target)));
+    let mut redirected = sending(&target);
+    redirected["action"]["url"] = json!(target.url("/ok?stolen"));
+    assert_not_saved(&team, "PUT", &of_admin, &redirected);
+
+    // Applying inputs writes the body again, without the escapes.
+    put(&admin, &json!({ "allow": {} }), 200);
+    let mut task = with(call("escaped", &json!({ "type": "event", "name": "go" }), &target.url("/ok")), qa());
+    task["inputs"] = json!({ "/n": "/event/payload" });
+    task["action"]["body"] = json!({ "token": "OPENsecrets.token}}" });
+    let escaped = task.to_string().replace("OPEN", r"\u007b\u007b");
+    let refused = team.send("POST", "/api/scheduled-tasks", &[], Some(&escaped)).expect(422);
+    assert!(refused.to_string().contains(OUT_OF_SCOPE), "{refused}");
+}
+
+#[test]
+fn a_stored_task_of_a_label_key_keeps_its_secret_until_that_gets_a_scope() {
+    let mut development = on_format_14();
+    let target = Target::start();
+    let admin = development.api();
+    put(&admin, &json!({ "value": "some-value" }), 201);
+    assert_eq!(put(&admin, &json!({ "allow": qa() }), 409)["code"], "unprepared");
+    // The release let label keys save such a task. Replacing its key leaves the same state.
+    let task = sending(&target);
+    let id = key(&admin, "qa", "editor", json!({})).create_id(&task);
+    admin.send("DELETE", "/api/api-keys/qa", &[], None).expect(204);
+    let admin = upgrade(&mut development);
+    let team = key(&admin, "qa", "editor", qa());
+    await_status(&team, &run(&team, &id), "succeeded");
+    let by_name = "/api/scheduled-tasks/by-name/sends";
+    assert_eq!(team.send("PUT", by_name, &[], Some(&task.to_string())).expect(200)["version"], 1);
+    assert_not_saved(&team, "PUT", by_name, &with(task, json!({ "timeout": "1m" })));
+
+    put(&admin, &json!({ "allow": { "owners": ["ada"] } }), 200);
+    assert_fails(&team, &run(&team, &id), OUT_OF_SCOPE);
+    put(&admin, &json!({ "allow": qa() }), 200);
+    await_status(&team, &run(&team, &id), "succeeded");
+}
+
+#[test]
+fn an_invalid_scope_is_refused_by_its_field() {
+    let development = Development::start();
+    let admin = development.api();
+    put(&admin, &json!({ "allow": qa() }), 404);
+    for (allow, pointer) in [
+        (json!({ "owners": [] }), "/allow"),
+        (json!({ "owner": ["ada"] }), "/allow/owner"),
+        (json!({ "owners": [""] }), "/allow/owners/0"),
+        (json!({ "labels": ["team=qa"] }), "/allow/labels"),
+    ] {
+        let refused = put(&admin, &json!({ "value": "some-value", "allow": allow }), 422);
+        assert_eq!(refused["errors"][0]["pointer"], pointer, "{refused}");
+    }
+    assert!(items(&admin.get("/api/secrets")).is_empty());
+}
