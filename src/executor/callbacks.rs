@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Entropy};
-use escapement_domain::codec;
+use escapement_domain::codec::{self, Since};
 use escapement_domain::command::AttemptOutcome;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
@@ -26,6 +26,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::oneshot;
 
 use super::lease_token::{LeaseToken, Secrets};
+use super::mask::Mask;
 
 /// Attempts that are known after their end, about 200 bytes each.
 const OVER_MAX: usize = 10_000;
@@ -37,6 +38,13 @@ pub enum Said {
     Alive,
     /// It is done, and how it went.
     Ended(AttemptOutcome),
+    /// It is at work, and reports a message. Only the node that makes the attempt knows which values to mask in it.
+    Progress {
+        /// The message as the target sent it.
+        message: String,
+        /// The format version that added this variant.
+        since: Since<15>,
+    },
 }
 
 /// What a target is told of its attempt, and the node that hears it.
@@ -66,6 +74,15 @@ pub enum Hearing {
     },
     /// No such token is known here.
     Unknown,
+    /// The attempt is waited for, and its progress message can be stored.
+    Progress {
+        /// The state of the attempt.
+        told: Told,
+        /// The message with the attempt's secrets masked.
+        message: String,
+        /// The format version that added this variant.
+        since: Since<15>,
+    },
 }
 
 type AttemptKey = (ExecutionId, u64);
@@ -85,6 +102,8 @@ struct Awaited {
     speaks: bool,
     stopping: bool,
     stage: Stage,
+    /// Masks progress messages. Cleared when the attempt ends, since this record is kept longer.
+    mask: Mask,
 }
 
 /// How far an attempt is.
@@ -105,7 +124,7 @@ impl Awaited {
     /// Takes up what the target says at `now`; says whether it was waited for.
     fn take_up(&mut self, said: Said, now: Duration) -> bool {
         match (&self.stage, said) {
-            (Stage::Waits(_), Said::Alive) => {}
+            (Stage::Waits(_), Said::Alive | Said::Progress { .. }) => {}
             (Stage::Waits(_), Said::Ended(outcome)) => {
                 let reported = Stage::Reported(digest(&outcome));
                 let Stage::Waits(end) = std::mem::replace(&mut self.stage, reported) else { return false };
@@ -116,7 +135,7 @@ impl Awaited {
                 }
             }
             (Stage::Reported(first), Said::Ended(outcome)) => return *first == digest(&outcome),
-            (Stage::Reported(_), Said::Alive) | (Stage::Over, _) => return false,
+            (Stage::Reported(_), Said::Alive | Said::Progress { .. }) | (Stage::Over, _) => return false,
         }
         (self.heard, self.speaks) = (now, true);
         true
@@ -137,6 +156,7 @@ impl Attempts {
         if matches!(ended.stage, Stage::Waits(_)) {
             ended.stage = Stage::Over;
         }
+        ended.mask = Mask::default();
         self.over.push_back(key);
         if self.over.len() > OVER_MAX
             && let Some(oldest) = self.over.pop_front()
@@ -197,12 +217,20 @@ impl Callbacks {
         let Some(found) = known.filter(is_its) else { return Hearing::Unknown };
         let now = self.clock.monotonic();
         let (tenant, task) = (found.tenant.clone(), found.task);
+        let message = match &said {
+            Said::Progress { message, .. } => Some(found.mask.text(message.clone())),
+            Said::Alive | Said::Ended(_) => None,
+        };
         if !found.take_up(said, now) {
             return Hearing::TooLate { tenant, task };
         }
         let holds = found.holds_until().saturating_sub(now).as_millis();
         let holds = Span(u64::try_from(holds).unwrap_or(u64::MAX));
-        Hearing::Told(Told { tenant, task, holds, cancel: found.stopping })
+        let told = Told { tenant, task, holds, cancel: found.stopping };
+        match message {
+            Some(message) => Hearing::Progress { told, message, since: Since },
+            None => Hearing::Told(told),
+        }
     }
 
     /// Begins to wait for what the target of an attempt says.
@@ -224,6 +252,7 @@ impl Callbacks {
             speaks: false,
             stopping: false,
             stage: Stage::Waits(end),
+            mask: Mask::default(),
         };
         self.attempts.lock().known.insert((order.execution, order.fencing_token), awaited);
         (Expected { callbacks: self.clone(), execution: order.execution, token }, ended)
@@ -246,6 +275,11 @@ impl Expected {
     /// Where the target reports.
     pub(super) fn url(&self) -> String {
         format!("{}/api/executions/{}", self.callbacks.public_url, self.execution)
+    }
+
+    /// Masks the attempt's secrets in the target's progress messages.
+    pub(super) fn mask_progress(&self, mask: Mask) {
+        self.with(|awaited| awaited.mask = mask);
     }
 
     /// Begins to count the target's silence.

@@ -37,11 +37,13 @@ use tokio_util::sync::CancellationToken;
 use super::callbacks::{Callbacks, Expected};
 use super::egress::{EgressRefused, EgressRule};
 use super::output::Transcript;
+use super::secrets::{MaskingExecutor, SecretUse};
 use super::{ExecutorError, failed, failure};
 use answer::Body;
 use connector::Connector;
 use pool::{Pool, Unanswered};
 pub use proxy::Route;
+pub(super) use request::BodyFormat;
 use request::request;
 use server::Server;
 use target::{Target, Targets};
@@ -89,14 +91,21 @@ impl Client {
         &self,
         order: &AttemptOrder,
         action: &HttpAction,
+        url_has_secret: bool,
         expected: Option<&Expected>,
         (transcript, answered): (&Transcript, &OnceLock<StatusCode>),
     ) -> AttemptEnd {
-        let target = match self.targets.get(&action.url) {
+        // The cache outlives the attempt.
+        let target = if url_has_secret {
+            Target::parse(&action.url).map(Arc::new)
+        } else {
+            self.targets.get(&action.url)
+        };
+        let target = match target {
             Ok(target) => target,
             Err(error) => return refuse(transcript, FailureClass::Other, error),
         };
-        let server = self.pool.server(&target.origin);
+        let server = self.pool.server(target.pool_key);
         // Boxed, so that calls take little memory while they wait.
         let call =
             || Box::pin(self.call(order, (action, &target, &server), expected, (transcript, answered)));
@@ -151,7 +160,8 @@ impl Client {
         match expected {
             Some(expected) if status == StatusCode::ACCEPTED => return Answer::Later(expected),
             _ if status.is_success() => {
-                return AttemptEnd::Succeeded { result: Some(body.into_result(status)) }.into();
+                return AttemptEnd::Succeeded { result: Some(body.into_result(status, transcript.mask())) }
+                    .into();
             }
             _ => {}
         }
@@ -163,7 +173,7 @@ impl Client {
         AttemptEnd::Failed(AttemptFailure {
             retry_after,
             failed_items: body.failed_items(transcript),
-            result: Some(body.into_result(status)),
+            result: Some(body.into_result(status, transcript.mask())),
             ..failure(FailureClass::HttpStatus(status.as_u16()), error)
         })
         .into()
@@ -190,8 +200,21 @@ impl Executor for HttpExecutor {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
+        self.run_masked(order, SecretUse::default(), output, cancel)
+    }
+}
+
+impl MaskingExecutor for HttpExecutor {
+    fn run_masked(
+        &self,
+        order: AttemptOrder,
+        secrets: SecretUse,
+        output: Arc<dyn OutputSink>,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'static, Finished> {
         let client = self.0.clone();
-        let transcript = Transcript::new(output, Arc::clone(&client.clock), OUTPUT_BYTES);
+        let SecretUse { mask, in_url } = secrets;
+        let transcript = Transcript::masked(output, Arc::clone(&client.clock), OUTPUT_BYTES, mask);
         Box::pin(async move {
             let Action::Http(action) = &order.action else {
                 return failed("this executor calls URLs only").into();
@@ -200,6 +223,7 @@ impl Executor for HttpExecutor {
                 Completion::Response => (None, None),
                 Completion::Callback { heartbeat_timeout } => {
                     let (expected, ended) = client.callbacks.expect(&order, heartbeat_timeout);
+                    expected.mask_progress(transcript.mask().clone());
                     (Some(expected), Some(ended))
                 }
             };
@@ -218,7 +242,7 @@ impl Executor for HttpExecutor {
                     }
                 }
                 end = &mut ended => end,
-                end = client.attempt(&order, action, expected.as_ref(), (&transcript, &answered)) => end,
+                end = client.attempt(&order, action, in_url, expected.as_ref(), (&transcript, &answered)) => end,
                 () = tokio::time::sleep(order.timeout.into()) => {
                     refuse(&transcript, FailureClass::TimedOut, match answered.get() {
                         Some(status) if expected.is_none() => {
@@ -260,6 +284,8 @@ async fn reported(ended: Option<oneshot::Receiver<AttemptEnd>>, transcript: &Tra
 }
 
 fn refuse(transcript: &Transcript, class: FailureClass, error: String) -> AttemptEnd {
+    // Masked here, because `failure` truncates it.
+    let error = transcript.mask().text(error);
     transcript.system(error.clone());
     failure(class, error).into()
 }

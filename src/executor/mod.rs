@@ -13,6 +13,7 @@ mod http;
 mod items;
 mod launcher;
 mod lease_token;
+mod mask;
 mod outlet;
 mod output;
 mod process;
@@ -26,7 +27,7 @@ mod users;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executors};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::ERROR_BYTES_MAX;
 
@@ -112,7 +113,7 @@ pub fn executors(
     let http = HttpExecutor::new(options.egress, &options.route, options.callbacks, Arc::clone(clock))?;
     let process =
         ProcessExecutor::new(options.programs, options.work, LauncherCommand::default(), Arc::clone(clock))?;
-    let opening = |within: Arc<dyn Executor>| {
+    let opening = |within: Arc<dyn secrets::MaskingExecutor>| {
         let (secrets, id_tokens) = (options.secrets.clone(), options.id_tokens.clone());
         Arc::new(secrets::Opening {
             within,

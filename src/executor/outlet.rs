@@ -12,6 +12,7 @@ use escapement_domain::timestamp::Span;
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
+use super::secrets::{MaskingExecutor as _, SecretUse};
 use super::{HttpExecutor, ProcessExecutor};
 
 /// How long each may take.
@@ -65,7 +66,8 @@ impl Outlet {
         };
         let (output, cancel) = (Arc::new(Unread), CancellationToken::new());
         let running = if is_call {
-            self.http.run(order, output, cancel)
+            // The URL of a webhook is usually a credential, whether or not it came from a secret.
+            self.http.run_masked(order, SecretUse { in_url: true, ..SecretUse::default() }, output, cancel)
         } else {
             self.process.run(order, output, cancel)
         };

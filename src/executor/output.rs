@@ -2,15 +2,20 @@
 //!
 //! Invariant: the lines of one attempt never add up to more than its bound. Of longer output the beginning is written as it comes,
 //! and the end, where errors stand, when there is no more to come; a system line between them says how much was left out. A program
-//! that writes more is still read, so that it never waits for a full pipe.
+//! that writes more is still read, so that it never waits for a full pipe. Secrets are masked before anything is split or left out.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
+use super::mask::{Ending, Mask};
+
+/// Bytes that are read at once.
+const READ_BYTES: usize = 8 * 1024;
 /// Bytes of the longest line; longer ones are broken.
 const LINE_BYTES_MAX: usize = 16 * 1024;
 /// Bytes that a line costs besides its text, so that a million empty lines are bounded too.
@@ -27,6 +32,8 @@ struct Inner {
     sink: Arc<dyn OutputSink>,
     clock: Arc<dyn Clock>,
     bound: usize,
+    mask: Mask,
+    is_interrupted: AtomicBool,
     lines: Mutex<Lines>,
 }
 
@@ -44,12 +51,27 @@ struct Lines {
 
 impl Transcript {
     pub(super) fn new(sink: Arc<dyn OutputSink>, clock: Arc<dyn Clock>, bound: usize) -> Self {
-        Self(Arc::new(Inner { sink, clock, bound, lines: Mutex::default() }))
+        Self::masked(sink, clock, bound, Mask::default())
+    }
+
+    /// A transcript that masks secrets in everything it takes.
+    pub(super) fn masked(sink: Arc<dyn OutputSink>, clock: Arc<dyn Clock>, bound: usize, mask: Mask) -> Self {
+        let (is_interrupted, lines) = (AtomicBool::new(false), Mutex::default());
+        Self(Arc::new(Inner { sink, clock, bound, mask, is_interrupted, lines }))
+    }
+
+    pub(super) fn mask(&self) -> &Mask {
+        &self.0.mask
+    }
+
+    /// Records that the program is being stopped, so its output may end in the middle of a secret.
+    pub(super) fn interrupt(&self) {
+        self.0.is_interrupted.store(true, Ordering::Relaxed);
     }
 
     /// Takes what the scheduler itself says; not bounded, since it says little.
     pub(super) fn system(&self, text: impl Into<String>) {
-        self.0.system(text.into());
+        self.0.system(self.0.mask.text(text.into()));
     }
 
     /// Writes the end of output that was too long. Whoever says how the attempt ended calls it first.
@@ -59,29 +81,28 @@ impl Transcript {
 
     /// Reads a pipe to its end, line by line.
     pub(super) async fn copy(&self, stream: OutputStream, mut pipe: impl AsyncRead + Unpin) {
+        let (mut masking, mut masked) = (self.0.mask.stream(), Vec::new());
         let mut pending = Vec::new();
-        let mut buffer = [0_u8; 8 * 1024];
-        loop {
-            let read = match pipe.read(&mut buffer).await {
-                Ok(0) => break,
-                Ok(read) => read,
+        let mut buffer = [0_u8; READ_BYTES];
+        let ending = loop {
+            match pipe.read(&mut buffer).await {
+                Ok(0) if self.0.is_interrupted.load(Ordering::Relaxed) => break Ending::Truncated,
+                Ok(0) => break Ending::Complete,
+                Ok(read) => masking.push(&buffer[..read], &mut masked),
                 Err(error) => {
                     self.system(format!("the output could not be read: {error}"));
-                    break;
-                }
-            };
-            for piece in buffer[..read].split_inclusive(|byte| *byte == b'\n') {
-                pending.extend_from_slice(piece);
-                if let Some(line) = pending.strip_suffix(b"\n") {
-                    self.0.line(stream, line);
-                    pending.clear();
-                } else if pending.len() >= LINE_BYTES_MAX {
-                    let broken = broken_at(&pending);
-                    self.0.line(stream, &pending[..broken]);
-                    pending.drain(..broken);
+                    break Ending::Truncated;
                 }
             }
-        }
+            self.0.split(stream, &masked, &mut pending);
+            masked.clear();
+            if !self.0.mask.is_empty() {
+                // A program can write faster than its output is masked, and other attempts share this thread.
+                tokio::task::yield_now().await;
+            }
+        };
+        masking.finish(ending, &mut masked);
+        self.0.split(stream, &masked, &mut pending);
         if !pending.is_empty() {
             self.0.line(stream, &pending);
         }
@@ -91,6 +112,21 @@ impl Transcript {
 impl Inner {
     fn system(&self, text: String) {
         self.sink.write(OutputChunk { at: self.clock.now(), stream: OutputStream::System, text });
+    }
+
+    /// Splits bytes into lines. `pending` holds the incomplete line between calls.
+    fn split(&self, stream: OutputStream, bytes: &[u8], pending: &mut Vec<u8>) {
+        for piece in bytes.chunks(READ_BYTES).flat_map(|chunk| chunk.split_inclusive(|byte| *byte == b'\n')) {
+            pending.extend_from_slice(piece);
+            if let Some(line) = pending.strip_suffix(b"\n") {
+                self.line(stream, line);
+                pending.clear();
+            } else if pending.len() >= LINE_BYTES_MAX {
+                let broken = broken_at(pending);
+                self.line(stream, &pending[..broken]);
+                pending.drain(..broken);
+            }
+        }
     }
 
     /// Takes a line of the attempt: to be written, or to be held as long as there is room for the latest.

@@ -41,6 +41,7 @@ use super::launcher::{LAUNCH_PROCESS, Launch, Limits, Stop, Told};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::{ProcessPolicy, ProcessRules};
+use super::secrets::{MaskingExecutor, SecretUse};
 use super::umask;
 use super::users::{Identities, Identity};
 use super::{ExecutorError, failed, failure, items};
@@ -176,12 +177,25 @@ impl Executor for ProcessExecutor {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
+        self.run_masked(order, SecretUse::default(), output, cancel)
+    }
+}
+
+impl MaskingExecutor for ProcessExecutor {
+    fn run_masked(
+        &self,
+        order: AttemptOrder,
+        secrets: SecretUse,
+        output: Arc<dyn OutputSink>,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'static, Finished> {
         let inner = Arc::clone(&self.0);
         Box::pin(async move {
             let Action::Process(action) = &order.action else {
                 return failed("this executor runs programs only").into();
             };
-            let transcript = Transcript::new(output, Arc::clone(&inner.clock), inner.kept(action));
+            let transcript =
+                Transcript::masked(output, Arc::clone(&inner.clock), inner.kept(action), secrets.mask);
             let refuse = |class, error: String| -> AttemptEnd {
                 transcript.system(error.clone());
                 failure(class, error).into()
@@ -343,11 +357,11 @@ impl Attempt {
                     }
                     Some(Told::Left(killed)) => transcript.system(lived_on(&killed)),
                     Some(Told::Used(used)) => usage = Some(used),
-                    Some(Told::FailedItems(text)) => match items::of_file(&text) {
+                    Some(Told::FailedItems(text)) => match parse_file(items::of_file, text, transcript) {
                         Ok(items) => failed_items = items,
                         Err(error) => transcript.system(format!("the failed items are not kept: {error}")),
                     },
-                    Some(Told::Result(text)) => match items::result_of_file(&text) {
+                    Some(Told::Result(text)) => match parse_file(items::result_of_file, text, transcript) {
                         Ok(text) => result = Some(text),
                         Err(error) => transcript.system(format!("the result is not kept: {error}")),
                     },
@@ -404,6 +418,9 @@ impl Attempt {
             }
         };
         *stopped = Some(why);
+        if why != Stopped::AfterItsEnd {
+            transcript.interrupt();
+        }
         // A guardian that cannot be told is gone or hangs; either shows soon.
         if let Ok(mut line) = serde_json::to_vec(&Stop { grace_ms: millis(grace) }) {
             line.push(b'\n');
@@ -421,6 +438,15 @@ impl Attempt {
         }
         let _ = self.guardian.kill().await;
     }
+}
+
+/// Parses a file that the program wrote. An error can quote a truncated part of the file, so it is derived from the masked text.
+fn parse_file<T>(
+    parse: fn(&str) -> Result<T, String>,
+    text: String,
+    transcript: &Transcript,
+) -> Result<T, String> {
+    parse(&text).map_err(|error| parse(&transcript.mask().text(text)).err().unwrap_or(error))
 }
 
 /// What is said of processes that were killed although their program ended well.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_raft::Transport;
+use escapement_raft::{Transport, TransportError};
 use futures::future::BoxFuture;
 
 use super::peer::{Question, Reply};
@@ -45,8 +46,17 @@ impl CallbackDesk for NodeCallbacks {
         }
         let transport = self.transport.clone();
         Box::pin(async move {
-            let question = Question::Callback { execution, token, said };
-            match question.ask(&*transport, token.node, PATIENCE).await {
+            let is_progress = matches!(said, Said::Progress { .. });
+            let request = |said| {
+                let question = Question::Callback { execution, token, said };
+                transport.request(token.node.0, Bytes::from(question.encode()), PATIENCE)
+            };
+            let reply = match request(said).await {
+                // A node of an earlier release cannot decode a progress message, and does not mask one.
+                Err(TransportError::Remote { .. }) if is_progress => request(Said::Alive).await,
+                reply => reply,
+            };
+            match Reply::decode(&reply.ok()?).ok() {
                 Some(Reply::Callback(hearing, applied)) => Some((hearing, applied)),
                 _ => None,
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_domain::answer::Rejection;
+use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::Execution;
@@ -68,9 +69,15 @@ impl Service {
         token: LeaseToken,
         report: ProgressReport,
     ) -> Result<(Arc<ExecutionRow>, Caller), ServiceError> {
-        let told = self.hear_alive(execution, token).await?;
-        let caller = target(told.tenant, correlation_id);
         let ProgressReport { percent, message } = report;
+        let progress = |message: &str| Said::Progress { message: message.to_owned(), since: Since };
+        let (told, message) =
+            match self.hear(execution, token, message.as_deref().map_or(Said::Alive, progress)).await?.0 {
+                Hearing::Progress { told, message, .. } => (told, Some(message.into())),
+                Hearing::Told(told) => (told, message),
+                Hearing::TooLate { .. } | Hearing::Unknown => return Err(Rejection::StaleLease.into()),
+            };
+        let caller = target(told.tenant, correlation_id);
         let (task, token) = (told.task, token.fencing);
         let intent = Intent::OfTask(
             task,
@@ -95,7 +102,7 @@ impl Service {
         let timed_out = matches!(&outcome, AttemptOutcome::Failed(of) if of.class == FailureClass::TimedOut);
         let (hearing, applied) = self.hear(execution, token, Said::Ended(outcome.clone())).await?;
         let caller = match hearing {
-            Hearing::Told(told) => target(told.tenant, correlation_id),
+            Hearing::Told(told) | Hearing::Progress { told, .. } => target(told.tenant, correlation_id),
             Hearing::TooLate { tenant, task } => {
                 // Of a node's attempt nobody outside ends anything: it is refused, and that is in the log.
                 let token = token.fencing;

@@ -38,6 +38,7 @@ mod harness;
 mod isolation;
 mod limits;
 mod limits_over_nodes;
+mod masking;
 mod membership;
 mod misfires;
 mod narrowing;

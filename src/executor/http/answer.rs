@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use hyper::{Response, StatusCode, header};
 
 use super::super::items;
+use super::super::mask::{Ending, Mask};
 use super::super::output::Transcript;
 use super::encoding::{Beginning, decoded};
 use crate::json;
@@ -68,7 +69,9 @@ impl Body {
 
     /// Returns JSON text of status and body, in at most [`RESULT_BYTES_MAX`] bytes: a JSON body as it came, anything else
     /// as a string. Read as strictly as what clients send: what it lets through, everybody can read who asks for it.
-    pub(super) fn into_result(self, status: StatusCode) -> String {
+    ///
+    /// A string is masked here, before it is truncated. JSON is complete, and is masked with the result.
+    pub(super) fn into_result(self, status: StatusCode, mask: &Mask) -> String {
         let status = status.as_u16();
         let room = RESULT_BYTES_MAX - RESULT_ENVELOPE_BYTES;
         let Beginning { bytes, is_whole } = self.text;
@@ -79,6 +82,7 @@ impl Body {
         if fits && let Ok(json) = json::parse(&bytes) {
             return format!(r#"{{"status":{status},"body":{}}}"#, json.text());
         }
+        let bytes = mask.bytes(bytes, if is_whole { Ending::Complete } else { Ending::Truncated });
         let text = String::from_utf8_lossy(&bytes);
         let (string, cut) = json_string(&text, room);
         let truncated = if cut || !is_whole { r#","truncated":true"# } else { "" };

@@ -19,13 +19,13 @@ use super::connector::{Connector, Error};
 use super::keep_alive::IDLE_TIMEOUT;
 use super::request::Request;
 use super::server::Server;
-use super::target::Target;
+use super::target::{PoolKey, Target};
 
 /// How often a request is sent again that a server has passed over.
 const RESENT_MAX: usize = 3;
 
 /// By origin. While there is any, one task [sweeps](sweep) them.
-type Servers = Mutex<BTreeMap<Box<str>, Arc<Server>>>;
+type Servers = Mutex<BTreeMap<PoolKey, Arc<Server>>>;
 
 /// See the [module](self).
 pub(super) struct Pool {
@@ -48,15 +48,15 @@ impl Pool {
     }
 
     /// The server of an origin. It is remembered as long as somebody has it or a connection to it is kept.
-    pub(super) fn server(&self, origin: &str) -> Arc<Server> {
+    pub(super) fn server(&self, origin: PoolKey) -> Arc<Server> {
         let mut servers = self.servers.lock();
-        if let Some(server) = servers.get(origin) {
+        if let Some(server) = servers.get(&origin) {
             return server.clone();
         }
         if servers.is_empty() {
             tokio::spawn(sweep(Arc::downgrade(&self.servers), self.clock.clone()));
         }
-        servers.entry(origin.into()).or_default().clone()
+        servers.entry(origin).or_default().clone()
     }
 
     /// Sends a request. Returns the head of the answer, and the connection on which its body comes.
@@ -99,7 +99,7 @@ impl Pool {
     /// Returns a new connection, or one that another call gives back sooner, and whether it is the latter. Some servers take no
     /// second connection while the first is open.
     async fn next_free(&self, server: &Arc<Server>, target: &Target) -> Result<(Connection, bool), Error> {
-        let mut new = self.connect(server.clone(), target.absolute.clone());
+        let mut new = self.connect(server.clone(), target.origin.clone());
         loop {
             tokio::select! {
                 biased;

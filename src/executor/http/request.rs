@@ -86,7 +86,7 @@ fn body(
     method: &Method,
     transcript: &Transcript,
 ) -> Option<String> {
-    let is_json = declares_json(action);
+    let is_json = BodyFormat::of(action) == BodyFormat::Json;
     let json = with_items(order, action, has_content(method) && is_json, transcript)?;
     if is_json { Some(json) } else { Some(serde_json::from_str(&json).unwrap_or(json)) }
 }
@@ -106,12 +106,31 @@ fn with_items(
     body.or_else(|| action.body.clone())
 }
 
-/// Whether the task's body is JSON for its target: by its `Content-Type`, which is JSON unless the task sets it.
-fn declares_json(action: &HttpAction) -> bool {
-    let is_declared = |name: &str| name.eq_ignore_ascii_case(header::CONTENT_TYPE.as_str());
-    let Some((_, declared)) = action.headers.iter().find(|(name, _)| is_declared(name)) else { return true };
-    let kind = declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    matches!(&*kind, "application/json" | "text/json") || kind.ends_with("+json")
+/// The format in which the target reads the body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in super::super) enum BodyFormat {
+    Json,
+    Form,
+    Xml,
+    Other,
+}
+
+impl BodyFormat {
+    /// The format that the task's `Content-Type` declares. The default is JSON.
+    pub(in super::super) fn of(action: &HttpAction) -> Self {
+        let is_declared = |name: &str| name.eq_ignore_ascii_case(header::CONTENT_TYPE.as_str());
+        let Some((_, declared)) = action.headers.iter().find(|(name, _)| is_declared(name)) else {
+            return Self::Json;
+        };
+        match &*declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase() {
+            "application/json" | "text/json" => Self::Json,
+            "application/x-www-form-urlencoded" => Self::Form,
+            "application/xml" | "text/xml" => Self::Xml,
+            kind if kind.ends_with("+json") => Self::Json,
+            kind if kind.ends_with("+xml") => Self::Xml,
+            _ => Self::Other,
+        }
+    }
 }
 
 /// A text as a header can have it: what is not printable ASCII, and `%`, percent-encoded.

@@ -1,4 +1,4 @@
-//! A URL in the parts that a call needs. URLs that were called lately are not read again.
+//! A URL in the parts that a call needs. URLs that were called lately are not read again, unless they contain a secret.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
+use sha2::{Digest as _, Sha256};
 use url::{Position, Url};
 
 /// URLs that are remembered; with one more, all are forgotten.
@@ -16,11 +17,16 @@ const REMEMBERED_MAX: usize = 2_048;
 /// Bytes of the longest URL that is remembered.
 const REMEMBERED_BYTES_MAX: usize = 256;
 
+/// Identifies an origin in the connection pool. It is a digest, because the host may be a secret and the pool outlives the attempt.
+pub(super) type PoolKey = [u8; 32];
+
 /// Where a call goes.
 #[derive(Debug)]
 pub(super) struct Target {
-    /// Scheme, host and port: calls with the same share connections.
-    pub(super) origin: Box<str>,
+    /// Calls with the same key share connections.
+    pub(super) pool_key: PoolKey,
+    /// Scheme, host and port. A connection that is still being made after the attempt holds only these.
+    pub(super) origin: Uri,
     /// The URL without user and password, as HTTP/2 has it.
     pub(super) absolute: Uri,
     /// Its path and query, as HTTP/1 has it.
@@ -34,7 +40,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut url: Url = text.parse().map_err(|error| format!("the URL cannot be read: {error}"))?;
         if !matches!(url.scheme(), "http" | "https") {
             return Err(format!("a URL must begin with http:// or https://, not {}:", url.scheme()));
@@ -47,8 +53,10 @@ impl Target {
         let _ = (url.set_username(""), url.set_password(None));
         let unsent = |error: &dyn std::error::Error| format!("the URL cannot be sent: {error}");
         let absolute: Uri = url.as_str().parse().map_err(|error| unsent(&error))?;
+        let origin = &url[..Position::AfterPort];
         Ok(Self {
-            origin: url[..Position::AfterPort].into(),
+            pool_key: Sha256::digest(origin).into(),
+            origin: origin.parse().map_err(|error| unsent(&error))?,
             path: absolute.path_and_query().cloned().map(Uri::from).unwrap_or_default(),
             host: url[Position::BeforeHost..Position::AfterPort].parse().map_err(|error| unsent(&error))?,
             shown: url[..Position::AfterPath].into(),
@@ -82,13 +90,18 @@ impl Targets {
             return Ok(target.clone());
         }
         let target = Arc::new(Target::parse(url)?);
-        if url.len() <= REMEMBERED_BYTES_MAX {
+        if url.len() <= REMEMBERED_BYTES_MAX && target.credentials.is_none() {
             if known.len() >= REMEMBERED_MAX {
                 known.clear();
             }
             known.insert(url.into(), target.clone());
         }
         Ok(target)
+    }
+
+    #[cfg(test)]
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.0.lock().keys().map(|url| url.to_string()).collect()
     }
 }
 
@@ -99,7 +112,7 @@ mod tests {
     #[test]
     fn a_url_is_taken_apart() {
         let target = Target::parse("HTTPS://ann:p%40ss@Example.org:443/a/../b c?key=1#top").expect("a URL");
-        assert_eq!(&*target.origin, "https://example.org");
+        assert_eq!(target.origin, "https://example.org/");
         assert_eq!(target.absolute, "https://example.org/b%20c?key=1");
         assert_eq!(target.path.to_string(), "/b%20c?key=1");
         assert_eq!(target.host, "example.org");
@@ -107,7 +120,7 @@ mod tests {
         assert_eq!(&*target.shown, "https://example.org/b%20c");
 
         let target = Target::parse("http://[::1]:81?a").expect("a URL");
-        assert_eq!((&*target.origin, &*target.path.to_string()), ("http://[::1]:81", "/?a"));
+        assert_eq!((&*target.origin.to_string(), &*target.path.to_string()), ("http://[::1]:81/", "/?a"));
         assert_eq!((target.host, target.credentials), (HeaderValue::from_static("[::1]:81"), None));
     }
 

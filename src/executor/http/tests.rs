@@ -2,6 +2,7 @@
 
 mod connections;
 mod routes;
+mod secrets;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

@@ -51,6 +51,8 @@ pub(super) fn end(
             (what.to_owned(), FailureClass::Died, None)
         }
     };
+    // Masked here, because `failure` truncates it.
+    let what = transcript.mask().text(what);
     transcript.system(what.clone());
     // What the program itself tells says more than how it ended.
     let result = written.or(result);

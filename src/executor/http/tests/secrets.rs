@@ -1,0 +1,41 @@
+//! Calls that contain secrets: what the URL cache keeps.
+
+use super::super::super::outlet::Outlet;
+use super::super::super::secrets::Opening;
+use super::super::super::{LauncherCommand, ProcessExecutor, ProcessRules};
+use super::*;
+
+#[tokio::test]
+async fn only_urls_without_secrets_are_cached() {
+    let (target, http) = (Target::answering(respond("200 OK", "")).await, executor(Cidr::LOOPBACK));
+    let opening = Opening {
+        within: Arc::new(http.clone()),
+        // Too short to be masked, and still a secret.
+        secrets: Arc::new(|_, _| Ok("pin".into())),
+        guard: Arc::new(|_, _| Ok(())),
+        id_tokens: Arc::new(|_, _| Ok("a-token".into())),
+        clock: clock(),
+    };
+    let url = &target.url;
+    let mut in_header = post(url);
+    in_header.headers.insert("X-Key".into(), "{{secrets.key}}".into());
+    for action in [
+        post(&format!("{url}/{{{{secrets.key}}}}")),
+        post(&format!("{url}?token={{{{id_token:a}}}}")),
+        post(&url.replace("://", "://ann:password@")),
+        in_header,
+    ] {
+        let end = opening.run(order(Action::Http(action)), Lines::new(), CancellationToken::new()).await.end;
+        assert!(matches!(end, AttemptEnd::Succeeded { .. }), "{end:?}");
+    }
+    let work = tempfile::tempdir().expect("a directory");
+    let process = ProcessExecutor::new(
+        ProcessRules::default(),
+        work.path().into(),
+        LauncherCommand::default(),
+        clock(),
+    );
+    let outlet = Outlet { http: http.clone(), process: process.expect("an executor"), clock: clock() };
+    outlet.carry_out("acme", "message", Action::Http(post(&format!("{url}/hook-key")))).await.expect("sent");
+    assert_eq!(http.0.targets.urls(), [url.as_str()]);
+}
