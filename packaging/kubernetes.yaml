@@ -37,6 +37,16 @@ data:
     [security]
     jwt_key_file = "keys/jwt.key"
 
+    [execution]
+    env_deny = [                 # variables that tasks may not set, because they make an allowed program load other code
+      "LD_*", "GCONV_PATH", "GLIBC_TUNABLES", "OPENSSL_CONF", "OPENSSL_ENGINES", "OPENSSL_MODULES",
+      "ENV", "BASH_ENV", "BASH_FUNC_*", "BASHOPTS", "SHELLOPTS", "PS4", "ZDOTDIR",
+      "PYTHONHOME", "PYTHONPATH", "PYTHONPLATLIBDIR", "PYTHONPYCACHEPREFIX", "PYTHONUSERBASE",
+      "PYTHONBREAKPOINT", "PYTHONINSPECT", "PYTHONSTARTUP", "PYTHONWARNINGS",
+      "NODE_OPTIONS", "NODE_PATH", "PERL5*", "PERLLIB", "RUBYLIB", "RUBYOPT", "PHPRC", "PHP_INI_SCAN_DIR", "LUA_*",
+      "CLASSPATH", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "DOTNET_STARTUP_HOOKS",
+    ]
+
     [storage]
     master_key_file = "keys/master.key"
 

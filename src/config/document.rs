@@ -54,6 +54,7 @@ const KEYS: [(&str, &[&str]); 12] = [
             "http",
             "builtin",
             "process_allow",
+            "env_deny",
             "process_user",
             "process_users",
             "egress_allow",

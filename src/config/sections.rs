@@ -15,7 +15,9 @@ use super::{
     email, nodes, oidc, security, tls,
 };
 use crate::duration::parse_with_months;
-use crate::executor::{Cidr, EgressRule, ProcessPolicy, ProcessRules, ProcessUsers, ProgramUser, Route};
+use crate::executor::{
+    Cidr, EgressRule, EnvDeny, ProcessPolicy, ProcessRules, ProcessUsers, ProgramUser, Route,
+};
 use crate::store::ArchivePlace;
 use crate::telemetry::{LogFormat, check_filter};
 use crate::zone_data::version_of;
@@ -268,11 +270,16 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
             text.starts_with('/') && !text.ends_with('/') && !text.split('/').any(|part| part == "..");
         if is_plain { Ok(text.to_owned()) } else { Err(format!("`{text}` is not one")) }
     });
+    let env_deny =
+        reader.list("env_deny", "a list of variable names, each with an optional `*` at its end", |text| {
+            if EnvDeny::is_pattern(text) { Ok(text.to_owned()) } else { Err(format!("`{text}` is not one")) }
+        });
     let (usual, most) = (OUTPUT_BYTES as u64, OUTPUT_BYTES_MAX as u64);
     let output_bytes = reader.number("output_bytes", usual, 1 << 10..=most);
     let output_bytes_max = reader.number("output_bytes_max", most, output_bytes..=most);
     ProcessRules {
         policy: ProcessPolicy::Listed(listed),
+        env_deny: EnvDeny(env_deny),
         users: users(reader),
         output_bytes: usize::try_from(output_bytes).unwrap_or(OUTPUT_BYTES),
         output_bytes_max: usize::try_from(output_bytes_max).unwrap_or(OUTPUT_BYTES_MAX),

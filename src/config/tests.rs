@@ -411,3 +411,32 @@ fn an_identity_provider_is_named_with_what_its_claims_mean() {
         assert!(found.len() == 1 && found[0].contains(expected), "{keys}: {found:?}");
     }
 }
+
+#[test]
+fn env_deny_is_empty_by_default_and_takes_names_and_prefixes() {
+    assert_eq!(parse(&with(""), &[]).expect("valid").execution.programs.env_deny.0, [""; 0]);
+    for entry in ["", "*_PATH", "LD_**", "A=b", "LD_PRELOAD "] {
+        let found = faults(&with(&format!("[execution]\nenv_deny = [\"ENV\", \"LD_*\", \"{entry}\"]")), &[]);
+        assert!(found.len() == 1 && found[0].contains("execution.env_deny: must be"), "{entry}: {found:?}");
+    }
+}
+
+#[test]
+fn every_shipped_configuration_denies_the_same_variables() {
+    let (_, manifest) =
+        include_str!("../../packaging/kubernetes.yaml").split_once("cluster.toml: |").expect("a map");
+    let denied = [
+        include_str!("../../cluster.toml"),
+        include_str!("../../packaging/compose.cluster.toml"),
+        include_str!("../../packaging/debian/cluster.toml"),
+        manifest.split("\n---").next().expect("a document"),
+    ]
+    .map(|text| parse(text, &[]).expect("valid").execution.programs.env_deny);
+    assert!(denied.iter().all(|list| *list == denied[0]), "{denied:?}");
+    for name in ["LD_PRELOAD", "BASH_ENV", "BASH_FUNC_ls%%", "PYTHONPATH", "NODE_OPTIONS", "PERL5OPT"] {
+        assert!(denied[0].check(name).is_err(), "{name}");
+    }
+    for name in ["PATH", "LANG", "TZ", "NODE_ENV", "PYTHONUNBUFFERED"] {
+        assert_eq!(denied[0].check(name), Ok(()));
+    }
+}

@@ -40,7 +40,7 @@ pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
 pub use outlet::Outlet;
 pub use process::{LauncherCommand, ProcessExecutor};
-pub use rules::{ProcessPolicy, ProcessRules};
+pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use secrets::{IdTokenSource, SecretGuard, SecretSource, with_secrets};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};

@@ -40,7 +40,7 @@ use super::descriptors;
 use super::launcher::{LAUNCH_PROCESS, Launch, Limits, Stop, Told};
 use super::output::Transcript;
 use super::removal::remove;
-use super::rules::{ProcessPolicy, ProcessRules};
+use super::rules::{EnvDeny, ProcessPolicy, ProcessRules};
 use super::secrets::{MaskingExecutor, SecretUse};
 use super::umask;
 use super::users::{Identities, Identity};
@@ -81,6 +81,7 @@ pub struct ProcessExecutor(Arc<Inner>);
 
 struct Inner {
     policy: ProcessPolicy,
+    env_deny: EnvDeny,
     identities: Identities,
     groups: Option<Cgroups>,
     starting: Arc<Semaphore>,
@@ -119,7 +120,7 @@ impl ProcessExecutor {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ExecutorError> {
         let work = prepare(&work).map_err(|source| ExecutorError::Work { path: work, source })?;
-        let ProcessRules { policy, users, output_bytes, output_bytes_max } = rules;
+        let ProcessRules { policy, env_deny, users, output_bytes, output_bytes_max } = rules;
         if !users.is_node() {
             // Whoever passes through sees nothing of it.
             let opened = std::fs::set_permissions(&work, Permissions::from_mode(0o711));
@@ -130,6 +131,7 @@ impl ProcessExecutor {
         let starting = Arc::new(Semaphore::new(processors * STARTING_PER_PROCESSOR));
         Ok(Self(Arc::new(Inner {
             policy,
+            env_deny,
             identities,
             groups: Cgroups::take_over(),
             starting,
@@ -200,7 +202,10 @@ impl MaskingExecutor for ProcessExecutor {
                 transcript.system(error.clone());
                 failure(class, error).into()
             };
-            let allowed = inner.policy.check(&action.program);
+            let allowed = inner
+                .policy
+                .check(&action.program)
+                .and_then(|()| action.env.keys().try_for_each(|name| inner.env_deny.check(name)));
             let chosen = || inner.identities.of(&order.tenant, action.user.as_deref());
             let identity = match allowed.and_then(|()| chosen()) {
                 Ok(identity) => identity,

@@ -9,7 +9,7 @@ use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
 
 use super::{Purpose, Surroundings, program_limits};
-use crate::executor::ProgramUser;
+use crate::executor::{EnvDeny, ProgramUser};
 use crate::json::{Faults, Field, Fields, shown};
 
 /// Bytes of a program's path.
@@ -71,7 +71,8 @@ pub(super) fn read(
         faults.add(&kind.pointer, detail);
     }
     let command = command(fields, surroundings, faults);
-    let env = fields.read("env", faults, environment);
+    let env =
+        fields.read("env", faults, |field, faults| environment(field, &surroundings.rules.env_deny, faults));
     let stdin =
         fields.read("stdin", faults, |field, faults| field.text(0..=STDIN_BYTES_MAX, |_| true, "", faults));
     let limits = fields.read("limits", faults, |field, faults| {
@@ -183,7 +184,7 @@ fn arguments(field: &Field<'_>, faults: &mut Faults) -> Option<Vec<String>> {
     Some(elements.iter().filter_map(|element| text(element, faults)).collect())
 }
 
-fn environment(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
+fn environment(field: &Field<'_>, denied: &EnvDeny, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
     let entries = field.entries(faults)?;
     if entries.len() > ARGUMENTS_MAX {
         faults.add(
@@ -198,6 +199,8 @@ fn environment(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String
             faults.add(&value.pointer, "a variable's name is not empty and holds neither `=` nor NUL");
         } else if name.starts_with("ESCAPEMENT_") {
             faults.add(&value.pointer, format!("the scheduler sets `{}` itself; leave it out", shown(&name)));
+        } else if let Err(detail) = denied.check(&name) {
+            faults.add(&value.pointer, detail);
         }
         if let Some(text) = value.text(0..=ARGUMENT_BYTES_MAX, no_nul, " without NUL", faults) {
             let length = name.len() + text.len();

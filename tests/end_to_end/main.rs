@@ -24,6 +24,7 @@ mod deadlines;
 mod dev;
 mod drain;
 mod encryption;
+mod env_deny;
 mod events;
 mod executions;
 mod explanation;
