@@ -40,7 +40,8 @@ A file holds tasks as the API has them, several in YAML documents, in a list, or
   action: {type: http, method: POST, url: https://runner.example/suites/7}
 A task that runs after others names them: trigger: {type: after, tasks: [nightly]}.
 
-With --prune, tasks that have the label and are in none of the files are deleted.
+With --prune, tasks that have the label and are in none of the files are deleted. Input without any task is refused, \
+unless --allow-empty is given.
 All changes are made in one step, or none is; where that cannot be, as with more than 512, it is said.";
 
 /// Create, change and delete tasks until they are as files say
@@ -52,6 +53,9 @@ pub(super) struct ApplyCommand {
     file: Vec<PathBuf>,
     #[command(flatten)]
     options: ApplyOptions,
+    /// Let --prune delete every task with the label if the input contains no task
+    #[arg(long)]
+    allow_empty: bool,
 }
 
 /// How tasks are applied.
@@ -80,7 +84,20 @@ enum Change {
 
 impl ApplyCommand {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        apply(read_all(&self.file)?, &self.options, client, screen).await
+        let manifests = read_all(&self.file)?;
+        // Empty input usually means a failed generator or a wrong directory.
+        if let Some(label) = &self.options.prune
+            && manifests.is_empty()
+            && !self.allow_empty
+        {
+            let message = format!(
+                "nothing was changed: the input contains no task, so --prune would delete every task with the label {label}"
+            );
+            return Err(
+                Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
+            );
+        }
+        apply(manifests, &self.options, client, screen).await
     }
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Manifest {
 /// # Errors
 /// [`Failure`], which names the file, and the place in it.
 pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
-    let mut found = Vec::new();
+    let (mut found, mut blank_file_error) = (Vec::new(), None);
     for path in paths {
         if path == Path::new("-") {
             found.extend(parse("standard input", None, &read(io::stdin().lock(), path)?)?);
@@ -50,11 +50,24 @@ pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
         for file in files(path)? {
             let opened = fs::File::open(&file).map_err(|error| Failure::file("read", &file, &error))?;
             let kind = file.extension().and_then(|kind| kind.to_str());
-            found.extend(parse(&file.display().to_string(), kind, &read(opened, &file)?)?);
+            let text = read(opened, &file)?;
+            match parse(&file.display().to_string(), kind, &text) {
+                Err(error) if is_blank(&text) => blank_file_error = blank_file_error.or(Some(error)),
+                parsed => found.extend(parsed?),
+            }
         }
+    }
+    // A blank JSON or TOML file alone is empty input. Among other tasks it is an error, because it may have been truncated.
+    if let Some(error) = blank_file_error.filter(|_| !found.is_empty()) {
+        return Err(error);
     }
     check_names(&found)?;
     Ok(found)
+}
+
+/// Whether a text has only white space and comments.
+fn is_blank(text: &str) -> bool {
+    text.lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'))
 }
 
 fn read(from: impl io::Read, path: &Path) -> Result<String, Failure> {

@@ -274,3 +274,34 @@ fn a_removed_node_names_the_others() {
     );
     assert!(refused.err.contains("--address: 127.0.0.1:"), "{}", refused.err);
 }
+
+#[test]
+fn pruning_with_empty_input_needs_allow_empty() {
+    let development = Development::start();
+    let api = development.api();
+    apply(&api, TASKS, &[]).expect(0);
+    let check = |path: &str, input: &str| {
+        for options in [&[][..], &["--dry-run"]] {
+            let arguments = [&["apply", "-f", path, "--prune", "team=ops"], options].concat();
+            let refused = ask(&api, &arguments, Some(input)).expect(1);
+            assert!(refused.err.contains("--allow-empty") && refused.out.is_empty(), "{path}: {refused:?}");
+        }
+    };
+    for input in ["", "\n", "# no tasks\n", "---\n---\n", "tasks: []", "tasks:", "[]", "null"] {
+        check("-", input);
+    }
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let directory_name = directory.path().display().to_string();
+    check(&directory_name, "");
+    for (name, contents) in [("a.yaml", ""), ("b.json", ""), ("c.toml", "# none\n"), ("d.toml", "tasks = []")]
+    {
+        fs::write(directory.path().join(name), contents).expect("written");
+        check(&format!("{directory_name}/{name}"), "");
+    }
+    let truncated = ask(&api, &["apply", "-f", &directory_name, "-f", "-"], Some(TASKS)).expect(1);
+    assert!(truncated.err.contains("b.json is not JSON"), "{truncated:?}");
+    apply(&api, "", &[]).expect(0);
+    assert_eq!(names(&api), ["nightly", "report"]);
+    apply(&api, "", &["--prune", "team=ops", "--allow-empty"]).expect(0);
+    assert!(names(&api).is_empty());
+}
