@@ -2,24 +2,51 @@
 //!
 //! Invariant: no cell is taken for a formula, whatever users wrote.
 
-/// What a spreadsheet takes for the beginning of a formula.
-const FORMULAS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+use std::borrow::Cow;
+
+/// Characters with which a spreadsheet starts a formula. Some locales also accept the full-width forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// The cells of each row.
 pub(crate) type Rows = Vec<Vec<String>>;
 
-fn cell(text: &str) -> String {
-    if text.is_empty() || text.parse::<f64>().is_ok_and(f64::is_finite) {
-        return text.to_owned();
+/// Which cells are put in quotes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Quoting {
+    /// All but numbers and empty cells.
+    Text,
+    /// Only cells that contain a separator, a quote or a line break.
+    Minimal,
+}
+
+/// Whether a text is a plain decimal number, such as `7` or `-12.5`.
+fn is_number(text: &str) -> bool {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    text.strip_prefix('-').unwrap_or(text).splitn(2, '.').all(is_digits)
+}
+
+fn cell(text: &str, quoting: Quoting) -> Cow<'_, str> {
+    if text.is_empty() || is_number(text) {
+        return text.into();
     }
-    let guard = if text.starts_with(FORMULAS) { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+    // An import may trim white space before it looks for a formula.
+    let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(FORMULA_STARTS);
+    // Spreadsheets may also split at semicolons and tabs, which would start a new cell within this one.
+    if quoting == Quoting::Minimal && !is_formula && !text.contains([',', ';', '\t', '"', '\n', '\r']) {
+        return text.into();
+    }
+    let guard = if is_formula { "'" } else { "" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\"")).into()
+}
+
+/// One row with its line end. Every CSV that Escapement writes is made of these.
+pub(crate) fn line(cells: &[impl AsRef<str>], quoting: Quoting) -> String {
+    cells.iter().map(|text| cell(text.as_ref(), quoting)).collect::<Vec<_>>().join(",") + "\r\n"
 }
 
 /// The lines of a table, without its head.
 pub(crate) fn lines(rows: &Rows) -> String {
-    let line = |row: &Vec<String>| row.iter().map(|text| cell(text)).collect::<Vec<_>>().join(",") + "\r\n";
-    rows.iter().map(line).collect()
+    rows.iter().map(|row| line(row, Quoting::Text)).collect()
 }
 
 /// A text in a cell; empty where there is none.
@@ -39,9 +66,16 @@ mod tests {
             ("say \"hi\", twice", "\"say \"\"hi\"\", twice\""),
             ("-12.5", "-12.5"),
             ("-inf", "\"'-inf\""),
+            ("-1+1", "\"'-1+1\""),
+            ("+1", "\"'+1\""),
+            (" =1", "\"' =1\""),
+            ("\tx", "\"'\tx\""),
+            ("\rx", "\"'\rx\""),
+            ("a;=1", "\"a;=1\""),
             ("", ""),
         ] {
-            assert_eq!(cell(text), expected);
+            assert_eq!(cell(text, Quoting::Text), expected);
+            assert_eq!(cell(text, Quoting::Minimal), expected);
         }
     }
 }

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::event::event_data;
+use crate::csv::{self, Quoting};
 
 /// Who wanted what nobody asked for.
 const SCHEDULER: &str = "scheduler";
@@ -105,7 +106,7 @@ impl AuditEvent {
             &self.hash,
             &self.previous_hash,
         ];
-        write_cells(&cells, out)
+        out.write_all(csv::line(&cells, Quoting::Minimal).as_bytes())
     }
 }
 
@@ -114,19 +115,5 @@ impl AuditEvent {
 /// # Errors
 /// Those of the writer.
 pub fn write_csv_head(out: &mut dyn Write) -> io::Result<()> {
-    write_cells(&COLUMNS, out)
-}
-
-fn write_cells(cells: &[&str], out: &mut dyn Write) -> io::Result<()> {
-    for (place, cell) in cells.iter().enumerate() {
-        if place > 0 {
-            out.write_all(b",")?;
-        }
-        if cell.contains([',', '"', '\n', '\r']) {
-            write!(out, "\"{}\"", cell.replace('"', "\"\""))?;
-        } else {
-            out.write_all(cell.as_bytes())?;
-        }
-    }
-    out.write_all(b"\r\n")
+    out.write_all(csv::line(&COLUMNS, Quoting::Minimal).as_bytes())
 }

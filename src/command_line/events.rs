@@ -11,6 +11,7 @@ use super::audit::Format;
 use super::client::{Client, Request};
 use super::failure::Failure;
 use super::screen::{Screen, items};
+use crate::csv::{self, Quoting};
 
 /// Events of one page.
 const PAGE: u32 = 1_000;
@@ -71,12 +72,12 @@ impl Events {
     ) -> Result<u64, Failure> {
         let mut count = 0;
         if format == Format::Csv {
-            screen.out.write_all(csv(&COLUMNS.map(String::from)).as_bytes())?;
+            screen.out.write_all(csv::line(&COLUMNS, Quoting::Minimal).as_bytes())?;
         }
         self.read(client, |event| {
             let line = match format {
                 Format::Jsonl => format!("{event}\n"),
-                Format::Csv => csv(&COLUMNS.map(|column| cell(&event[column]))),
+                Format::Csv => csv_line(event),
             };
             screen.out.write_all(line.as_bytes())?;
             count += 1;
@@ -88,21 +89,16 @@ impl Events {
     }
 }
 
+fn csv_line(event: &Value) -> String {
+    csv::line(&COLUMNS.map(|column| cell(&event[column])), Quoting::Minimal)
+}
+
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-/// A line of RFC 4180.
-fn csv(cells: &[String]) -> String {
-    let quoted = cells.iter().map(|cell| match cell.contains([',', '"', '\n', '\r']) {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")),
-        false => cell.clone(),
-    });
-    quoted.collect::<Vec<_>>().join(",") + "\r\n"
 }
 
 #[cfg(test)]
@@ -118,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_line_of_csv_quotes_what_needs_it() {
-        let line = csv(&COLUMNS.map(|column| cell(&event(1, "h1", "h0")[column])));
+        let line = csv_line(&event(1, "h1", "h0"));
         assert_eq!(
             line,
             "1,2,2026-03-01T00:00:00.000Z,acme,ada,c,TaskPaused,\"{\"\"a\"\":\"\"x,\\\"\"y\\\"\"\"\"}\",h1,h0\r\n"
