@@ -15,7 +15,9 @@ use super::completion::task_names;
 use super::connection::Output;
 use super::execution::ExecutionName;
 use super::failure::Failure;
+use super::log_renderer::LogRenderer;
 use super::screen::{Screen, field, items};
+use super::table::visible;
 use super::task_ref::TaskRef;
 use super::zone::Zone;
 
@@ -41,7 +43,8 @@ Examples:
   escapement execution logs ID --follow             until it has ended
   escapement execution logs ID --output json        one JSON object a line: at, stream, text
 
-Output is kept, up to a bound, on the node that made the attempt.";
+Output is kept, up to a bound, on the node that made the attempt. A terminal shows each line in its final state, with its \
+colours and without other control sequences; a pipe or file gets the text unchanged.";
 
 /// Print an execution's output
 #[derive(Debug, Args)]
@@ -101,11 +104,19 @@ async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> 
 
 impl LogsOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        if self.follow { self.follow(client, screen).await } else { self.print(client, screen).await }
+        let is_rendered = screen.look.is_terminal && screen.output == Output::Table;
+        let renderer = is_rendered.then(|| LogRenderer::new(screen.look.has_colours));
+        let mut printer = Printer { screen, renderer };
+        let outcome = if self.follow {
+            self.follow(client, &mut printer).await
+        } else {
+            self.print(client, &mut printer).await
+        };
+        outcome.and(printer.finish())
     }
 
     /// Prints what is written as it is written.
-    async fn follow(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    async fn follow(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let mut seen: Option<String> = None;
         let mut tries = 0;
         loop {
@@ -120,7 +131,7 @@ impl LogsOptions {
                     while let Some(event) = events.next().await {
                         tries = 0;
                         match event.name.as_str() {
-                            "line" => show(&piece(&event.data)?, screen)?,
+                            "line" => printer.show(&piece(&event.data)?)?,
                             "end" => return Ok(()),
                             _ => {}
                         }
@@ -140,7 +151,7 @@ impl LogsOptions {
     }
 
     /// Prints everything that is there now.
-    async fn print(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let mut cursor: Option<String> = None;
         loop {
             let request = Request::get(self.execution.path(&["logs"]))
@@ -148,7 +159,7 @@ impl LogsOptions {
                 .query("limit", Some(PAGE))
                 .query("cursor", cursor.as_ref());
             let page = client.ask(&request).await?.json()?;
-            items(&page).iter().try_for_each(|piece| show(piece, screen))?;
+            items(&page).iter().try_for_each(|piece| printer.show(piece))?;
             match page["next_cursor"].as_str() {
                 Some(next) => cursor = Some(next.to_owned()),
                 None => return Ok(()),
@@ -161,22 +172,45 @@ fn piece(data: &str) -> Result<Value, Failure> {
     serde_json::from_str(data).map_err(|error| Failure::stopped(format!("an event is not JSON: {error}")))
 }
 
-fn show(piece: &Value, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    match screen.output {
-        Output::Json => Ok(screen.line(&piece.to_string())?),
-        Output::Table => Ok(screen.text(&lines(piece, screen.zone))?),
+/// Prints pieces of output: rendered for a terminal, otherwise unchanged.
+struct Printer<'a, 'out> {
+    screen: &'a mut Screen<'out>,
+    renderer: Option<LogRenderer>,
+}
+
+impl Printer<'_, '_> {
+    fn show(&mut self, piece: &Value) -> Result<(), Failure> {
+        let zone = self.screen.zone;
+        match (self.screen.output, &mut self.renderer) {
+            (Output::Json, _) => self.screen.line(&piece.to_string()),
+            (Output::Table, None) => self.screen.text(&lines(piece, zone)),
+            (Output::Table, Some(renderer)) => {
+                let source = (piece["attempt"].as_u64().unwrap_or(0), field(piece, "/stream"));
+                let prefix = visible(&prefix(piece, zone));
+                let rendered: String =
+                    text(piece).lines().map(|line| renderer.push(&source, &prefix, line)).collect();
+                self.screen.styled(&rendered)
+            }
+        }
+    }
+
+    fn finish(self) -> Result<(), Failure> {
+        self.renderer.map_or(Ok(()), |mut renderer| self.screen.styled(&renderer.finish()))
     }
 }
 
-fn lines(piece: &Value, zone: Zone) -> String {
+fn text(piece: &Value) -> &str {
+    piece["text"].as_str().unwrap_or_default()
+}
+
+fn prefix(piece: &Value, zone: Zone) -> String {
     let at = Timestamp::parse(&field(piece, "/at")).map_or_else(|_| "-".into(), |at| zone.show_time(at));
-    let stream = field(piece, "/stream");
-    piece["text"]
-        .as_str()
-        .unwrap_or_default()
-        .lines()
-        .map(|line| format!("{at} {stream:<6} {line}\n"))
-        .collect()
+    format!("{at} {:<6} ", field(piece, "/stream"))
+}
+
+fn lines(piece: &Value, zone: Zone) -> String {
+    let prefix = prefix(piece, zone);
+    text(piece).lines().map(|line| format!("{prefix}{line}\n")).collect()
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ mod help;
 mod import;
 mod legal_hold;
 mod listing;
+mod log_renderer;
 mod logs;
 mod manifest;
 mod master_key;
@@ -70,6 +71,8 @@ mod task;
 mod task_ref;
 mod task_view;
 mod tenant;
+mod terminal;
+mod text_style;
 mod token;
 mod user;
 mod vectors;
@@ -214,7 +217,7 @@ fn end(outcome: Result<(), Failure>) -> ExitCode {
     let Err(failure) = outcome else { return ExitCode::SUCCESS };
     if let Some(text) = failure.told() {
         // Where standard error cannot be written only the exit status is left.
-        let _ = io::stderr().write_all(text.as_bytes());
+        let _ = terminal::guarded(io::stderr()).write_all(text.as_bytes());
     }
     failure.exit_code()
 }
@@ -234,9 +237,10 @@ impl CommandLine {
             table::fit_terminal();
         }
         let is_json = form.is_some() || self.connection.output == Format::Json;
+        let stdout = terminal::guarded(io::stdout());
         let mut out: Box<dyn Write> = match form {
-            Some(form) => Box::new(Converter::new(io::stdout(), form)),
-            None => Box::new(io::stdout()),
+            Some(form) => Box::new(Converter::new(stdout, form)),
+            None => stdout,
         };
         let mut screen = Screen {
             out: &mut *out,
@@ -244,6 +248,7 @@ impl CommandLine {
             zone: Zone::of_terminal(),
             look: Look {
                 is_bare: self.connection.no_headers,
+                is_terminal: io::stdout().is_terminal(),
                 has_colours: colour::is_wanted(),
                 is_terse: matches!(form, Some(Form::Ids | Form::Names)),
             },

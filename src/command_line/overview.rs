@@ -10,6 +10,7 @@ use super::connection::Output;
 use super::failure::Failure;
 use super::screen::{Screen, field, items, note, optional, when};
 use super::table::{Narrow, Table, shortened};
+use super::terminal::escaped;
 use super::zone::Zone;
 
 /// Rows of each part.
@@ -48,7 +49,7 @@ pub(super) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     ];
     let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     let page = parts.join("\n");
-    screen.text(&if screen.look.has_colours { in_colours(&page) } else { page })
+    if screen.look.has_colours { screen.styled(&in_colours(&escaped(&page))) } else { screen.text(&page) }
 }
 
 /// Colours the titles, and the count of failures unless it is 0.

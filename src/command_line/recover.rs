@@ -118,7 +118,7 @@ fn agree(sheet: &Sheet, others: &[String]) -> Result<(), Failure> {
         return Err(Failure::stopped("nobody is there to ask whether this copy is to go on alone")
             .advise("add --yes if you are sure that the other disks are lost"));
     }
-    let mut errors = io::stderr();
+    let mut errors = super::terminal::guarded(io::stderr());
     writeln!(
         errors,
         "{sheet}\nThis copy goes on as it is. What was done after its last entry, and only the others had, is lost.\n\

@@ -11,6 +11,7 @@ use super::client::Answer;
 use super::colour::coloured;
 use super::connection::Output;
 use super::failure::Failure;
+use super::terminal::{escaped, guarded};
 use super::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
 
@@ -30,6 +31,8 @@ pub(crate) struct Screen<'a> {
 pub(crate) struct Look {
     /// Whether the lines are left out that name the columns.
     pub(crate) is_bare: bool,
+    /// Whether standard output is a terminal.
+    pub(crate) is_terminal: bool,
     /// Whether states have colours.
     pub(crate) has_colours: bool,
     /// Whether only the names or ids of an answer's `items` are printed.
@@ -47,7 +50,7 @@ impl Screen<'_> {
             Output::Json => self.line(answer.body.trim_end()),
             Output::Table => {
                 let text = show(&answer.json()?, self.zone);
-                if self.look.has_colours { self.text(&coloured(&text)) } else { self.text(&text) }
+                if self.look.has_colours { self.styled(&coloured(&escaped(&text))) } else { self.text(&text) }
             }
         }
     }
@@ -90,12 +93,21 @@ impl Screen<'_> {
         self.out.write_all(text.as_bytes())?;
         Ok(self.out.flush()?)
     }
+
+    /// Prints text with colours to the terminal, bypassing the escaping that `out` does. The caller must have removed all other
+    /// control characters.
+    pub(super) fn styled(&mut self, text: &str) -> Result<(), Failure> {
+        self.out.flush()?;
+        let mut terminal = io::stdout();
+        terminal.write_all(text.as_bytes())?;
+        Ok(terminal.flush()?)
+    }
 }
 
 /// Says something beside the answer.
 pub(crate) fn note(text: &str) {
     // Where standard error cannot be written there is nobody to tell.
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(guarded(io::stderr()), "{text}");
 }
 
 /// Returns the items of a list's answer.

@@ -10,6 +10,7 @@ use super::completion::task_names;
 use super::connection::Output;
 use super::failure::Failure;
 use super::screen::{Screen, field, when};
+use super::table::visible;
 use super::task_ref::{TaskRef, find_any};
 
 const WATCH_EXAMPLES: &str = "\
@@ -77,6 +78,8 @@ fn show(data: &str, screen: &mut Screen<'_>) -> Result<(), Failure> {
     }
     let event: Value = serde_json::from_str(data).unwrap_or_default();
     let about = ["task_id", "execution_id", "error", "explanation"].map(|name| match &event["data"][name] {
+        // A line break in an error could pass for another event.
+        Value::String(text) if screen.look.is_terminal => format!("  {}", visible(text)),
         Value::String(text) => format!("  {text}"),
         _ => String::new(),
     });

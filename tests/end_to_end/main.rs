@@ -75,4 +75,5 @@ mod tls;
 mod traces;
 mod triggers;
 mod upgrades;
+mod user_text;
 mod zone_data;
