@@ -328,7 +328,7 @@ impl Client {
     }
 
     async fn receive_head(&self, request: &Request) -> Result<reqwest::Response, Failure> {
-        let opening = self.builder(request).send();
+        let opening = self.builder(request)?.send();
         let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
             let address = self.address.as_str().trim_end_matches('/').to_owned();
             return Err(Failure::NoAnswer { address, reason: "it took too long".into() });
@@ -342,20 +342,20 @@ impl Client {
         Err(Failure::Refused(Box::new(Problem::read(status.as_u16(), &text(&body)))))
     }
 
-    fn builder(&self, request: &Request) -> reqwest::RequestBuilder {
-        let url = request.url(&self.address);
-        let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
-        match &request.body {
-            Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
-            None => builder,
-        }
-    }
-
-    async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
+    fn builder(&self, request: &Request) -> Result<reqwest::RequestBuilder, Failure> {
         if self.only_reads && request.method != Method::GET {
             return Err(Failure::Usage("--watch repeats what only reads, and this changes something".into()));
         }
-        let sending = self.builder(request).timeout(request.timeout).send();
+        let url = request.url(&self.address);
+        let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
+        Ok(match &request.body {
+            Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
+            None => builder,
+        })
+    }
+
+    async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
+        let sending = self.builder(request)?.timeout(request.timeout).send();
         let response = sending.await.map_err(|error| self.failure(&error))?;
         let status = response.status();
         let wait = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());

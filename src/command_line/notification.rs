@@ -181,7 +181,10 @@ impl NotificationCommand {
                 screen.answer(&client.ask(&Request::get(notification.path())).await?, show)
             }
             Self::Test(notification) => {
-                client.ask(&Request::post(notification.then("test"))).await?;
+                let response = client.begin(&Request::post(notification.then("test"))).await?;
+                if let Some(warning) = response.headers().get("escapement-warning") {
+                    note(&format!("warning: {}", String::from_utf8_lossy(warning.as_bytes())));
+                }
                 note("the message was taken");
                 Ok(())
             }

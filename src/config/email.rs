@@ -1,8 +1,15 @@
 //! The server that takes mail, and from whom mail is.
 
 use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
+use lettre::transport::smtp::client::Certificate;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::Config;
 use super::document::Section;
 use super::fault::Faults;
 use super::sections::Reader;
@@ -22,13 +29,15 @@ pub struct EmailConfig {
 
 /// Why no mail can be sent.
 #[derive(Debug, thiserror::Error)]
-#[error("email.password_file: {}: {source}", path.display())]
+#[error("{key}: {}: {source}", path.display())]
 pub struct EmailError {
+    /// The configuration key that names the file.
+    key: &'static str,
     /// The file.
     path: PathBuf,
     /// Why it cannot be read.
     #[source]
-    source: std::io::Error,
+    source: io::Error,
 }
 
 impl EmailConfig {
@@ -37,14 +46,52 @@ impl EmailConfig {
     /// # Errors
     /// [`EmailError`] when the password cannot be read.
     pub fn load(&self) -> Result<Option<MailServer>, EmailError> {
+        self.load_with_ca_file(None)
+    }
+
+    /// As [`EmailConfig::load`], and trusts the certificates in `ca_file` in addition to the system's.
+    ///
+    /// # Errors
+    /// [`EmailError`] when the password or the certificates cannot be read.
+    pub fn load_with_ca_file(&self, ca_file: Option<&Path>) -> Result<Option<MailServer>, EmailError> {
+        let authorities = ca_file.map(|path| {
+            read_authorities(path).map_err(|source| EmailError {
+                key: "execution.ca_file",
+                path: path.into(),
+                source,
+            })
+        });
+        let authorities = authorities.transpose()?.unwrap_or_default();
         let password = self.password_file.as_ref().map(|path| {
             let read = File::open(path).and_then(text::read);
-            read.map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
-                .map_err(|source| EmailError { path: path.clone(), source })
+            read.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()).map_err(|source| EmailError {
+                key: "email.password_file",
+                path: path.clone(),
+                source,
+            })
         });
         // Both were found to be right when the configuration was read.
-        Ok(MailServer::new(&self.server, password.transpose()?, &self.from).ok())
+        Ok(MailServer::trusting(&self.server, password.transpose()?, &self.from, authorities).ok())
     }
+}
+
+impl Config {
+    /// Loads the mail server, if one is configured, with the certificate authorities of `execution.ca_file`.
+    pub(crate) fn load_mail_server(&self) -> Result<Option<MailServer>, EmailError> {
+        let ca_file = self.execution.route.ca_file.as_deref();
+        self.email.as_ref().map_or(Ok(None), |email| email.load_with_ca_file(ca_file))
+    }
+}
+
+fn read_authorities(path: &Path) -> io::Result<Vec<Certificate>> {
+    let mut authorities = Vec::new();
+    for certificate in CertificateDer::pem_file_iter(path).map_err(io::Error::other)? {
+        let certificate = certificate.map_err(io::Error::other)?;
+        // Checked here so that an unusable certificate stops the node with the file's name, instead of disabling mail.
+        RootCertStore::empty().add(certificate.clone()).map_err(io::Error::other)?;
+        authorities.push(Certificate::from_der(certificate.to_vec()).map_err(io::Error::other)?);
+    }
+    Ok(authorities)
 }
 
 /// Reads the section. Nothing is sent by mail without it.
@@ -53,8 +100,8 @@ pub(super) fn read(section: &Section, directory: &Path, faults: &mut Faults) -> 
     if !["server", "from", "password_file"].iter().any(|key| section.get(key).is_some()) {
         return None;
     }
-    let url =
-        "the URL of a mail server, such as smtps://user@mail.example, or smtp://mail.example:25 without TLS";
+    let url = "the URL of a mail server, such as smtps://user@mail.example or smtp://mail.example:25, optionally with \
+               ?tls=required, opportunistic, unverified or off";
     let works = |server: &str, from: &str| MailServer::new(server, None, from).is_ok();
     let server = reader.required("server", url, |entry| {
         entry.text().filter(|text| works(text, "a@example.com")).map(str::to_owned)

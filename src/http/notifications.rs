@@ -96,7 +96,7 @@ pub(super) async fn delete(call: Call, body: Content) -> Answer {
     post, path = "/api/notifications/{name}/test", operation_id = "test_notification", tag = "notifications",
     params(("name" = String, Path, description = "Its name")),
     responses(
-        (status = 204, description = "It was taken"),
+        (status = 204, description = "It was taken", headers(("Escapement-Warning" = String, description = "Present if the delivery was insecure, such as a mail password sent in clear text"))),
         (status = 404, description = "There is none"),
         (status = 502, description = "It was not taken; the detail says why"),
     )
@@ -105,8 +105,11 @@ pub(super) async fn test(call: Call, body: Content) -> Answer {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    call.service.test_notification(&caller, call.segment("name")).await?;
-    Ok(HttpResponse::NoContent().finish())
+    let mut response = HttpResponse::NoContent();
+    if let Some(warning) = call.service.test_notification_with_warning(&caller, call.segment("name")).await? {
+        response.insert_header(("Escapement-Warning", warning.to_string()));
+    }
+    Ok(response.finish())
 }
 
 /// Tells what happened after an event once more, each message under the id that it had.

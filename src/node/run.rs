@@ -34,7 +34,7 @@ use super::retention::{EventRetention, Retention};
 use super::run_error::{RunError, system, unheard};
 use super::service_manager::{tell_ready, tell_stopping};
 use super::surroundings::surroundings;
-use crate::config::{Config, EmailConfig, MasterKeySource, NodeConfig, NodeTls};
+use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls};
 use crate::executor::{keep_files_private, take_all_descriptors};
 use crate::http::{self, OnceLink, ServeError, ServeOptions};
 use crate::security::{DataKeys, Keys, Role, Vault, create_secret, random_secret, serving, write_secret};
@@ -234,7 +234,7 @@ async fn serve(plan: Plan, listener: TcpListener, log_runtime: &Runtime) -> Resu
     let traces = Tracing::start(&config.traces_of(place.id), &metrics).map_err(RunError::Traces)?;
     let tls = config.load_tls(&place)?;
     let (transport, formation) = peers(&config, (&place, &tls), &directory, membership, log_runtime).await?;
-    let mail = config.email.as_ref().map(EmailConfig::load).transpose()?.flatten();
+    let mail = config.load_mail_server()?;
     let disk = DataDisk::watch(&place.data, metrics.clone()).map_err(system("the disk cannot be watched"))?;
     let options = StorageOptions { cache_bytes: config.storage.cache_bytes, keys: data_keys.clone() };
     let storage = Arc::new(SledStorage::open_or_renew(&place.data.join(STORE), &options)?);

@@ -3,6 +3,8 @@
 use escapement_domain::timestamp::Span;
 use serde::{Deserialize, Serialize};
 
+use super::channel_url;
+
 /// What stands for something secret that is not told.
 pub(crate) const HIDDEN: &str = "***";
 
@@ -39,7 +41,28 @@ impl Ways {
 
     /// Puts back what was hidden when it comes back from whoever read it so.
     pub fn restore(&mut self, mut before: Self) {
-        self.channels().zip(before.channels()).for_each(|(channel, before)| channel.restore(before.clone()));
+        let stored: Vec<Channel> = before.channels().map(|channel| channel.clone()).collect();
+        for (position, channel) in self.channels().enumerate() {
+            // Steps may have been removed or reordered, so a stored channel that reads the same is preferred.
+            let reads_the_same = |stored: &&Channel| (*stored).clone().hidden() == *channel;
+            let same_position = stored.get(position);
+            let original = same_position.into_iter().chain(&stored).find(reads_the_same).or(same_position);
+            if let Some(original) = original {
+                channel.restore(original.clone());
+            }
+        }
+    }
+
+    /// Masks everything that may be a credential, for callers who may not change the notification.
+    #[must_use]
+    pub(crate) fn hidden_from_viewers(mut self) -> Self {
+        self.channels().for_each(Channel::hide_from_viewers);
+        self
+    }
+
+    /// Whether a URL still contains a mask, which would be sent to the server in place of a credential.
+    pub(crate) fn has_masked_url(&mut self) -> bool {
+        self.channels().filter_map(Channel::url).any(|url| channel_url::is_masked(url))
     }
 }
 
@@ -124,6 +147,28 @@ impl Channel {
         }
     }
 
+    fn url(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Webhook { url, .. } | Self::Slack { url } | Self::Teams { url } => Some(url),
+            Self::Pagerduty { url, .. } => url.as_mut(),
+            Self::Email { .. } | Self::Program { .. } | Self::Queue { .. } | Self::Event { .. } => None,
+        }
+    }
+
+    fn hide_from_viewers(&mut self) {
+        for secret in self.secrets() {
+            if !channel_url::has_only_references(secret) {
+                *secret = HIDDEN.into();
+            }
+        }
+        if let Some(url) = self.url() {
+            *url = channel_url::origin_only(url);
+        }
+        if let Self::Program { args, .. } = self {
+            args.fill(HIDDEN.into());
+        }
+    }
+
     /// The same without what is secret in it; a name of a secret is none.
     #[must_use]
     pub fn hidden(mut self) -> Self {
@@ -132,6 +177,9 @@ impl Channel {
                 *secret = HIDDEN.into();
             }
         }
+        if let Some(url) = self.url() {
+            *url = channel_url::without_password(url);
+        }
         self
     }
 
@@ -139,6 +187,17 @@ impl Channel {
     pub fn restore(&mut self, mut before: Self) {
         if self.sort() != before.sort() {
             return;
+        }
+        if let (Some(url), Some(stored)) = (self.url(), before.url())
+            && let Some(restored) = channel_url::restored(url, stored)
+        {
+            *url = restored;
+        }
+        if let (Self::Program { args, .. }, Self::Program { args: stored, .. }) = (&mut *self, &before)
+            && args.len() == stored.len()
+        {
+            let masked = args.iter_mut().zip(stored).filter(|(argument, _)| *argument == HIDDEN);
+            masked.for_each(|(argument, stored)| argument.clone_from(stored));
         }
         for (secret, kept) in self.secrets().into_iter().zip(before.secrets()) {
             if secret == HIDDEN {
@@ -162,5 +221,43 @@ mod tests {
         assert_eq!(seen, kept);
         let named = of("https://hooks.example/{{secrets.slack}}");
         assert_eq!(named.clone().hidden(), named);
+    }
+
+    fn with_steps(urls: &[&str]) -> Ways {
+        let step = |url: &&str| Escalation {
+            after: Span::minutes(15),
+            channel: Channel::Webhook { url: (*url).into(), secret: None },
+        };
+        Ways { channel: Channel::Queue { queue: "q".into() }, escalate: urls.iter().map(step).collect() }
+    }
+
+    #[test]
+    fn a_step_keeps_its_password_when_an_earlier_step_is_removed() {
+        let stored = with_steps(&["https://ann:one@h/first", "https://ann:two@h/second"]);
+        let mut sent = stored.clone().hidden();
+        sent.escalate.remove(0);
+        sent.restore(stored);
+        assert_eq!(sent, with_steps(&["https://ann:two@h/second"]));
+    }
+
+    #[test]
+    fn every_channel_is_restored_from_what_a_viewer_reads() {
+        for channel in [
+            Channel::Webhook {
+                url: "https://a:s3cret@h/s3cret".into(),
+                secret: Some("s3cret{{secrets.a}}".into()),
+            },
+            Channel::Slack { url: "https://h/s3cret/{{secrets.a}}".into() },
+            Channel::Teams { url: "https://h/?sig=s3cret".into() },
+            Channel::Pagerduty { routing_key: "s3cret".into(), url: Some("https://s3cret@h/".into()) },
+            Channel::Program { program: "/bin/page".into(), args: vec!["--token".into(), "s3cret".into()] },
+        ] {
+            let escalate = vec![Escalation { after: Span::minutes(15), channel: channel.clone() }];
+            let stored = Ways { channel, escalate };
+            let mut read = stored.clone().hidden_from_viewers();
+            assert!(!format!("{read:?}").contains("s3cret"), "{read:?}");
+            read.restore(stored.clone());
+            assert_eq!(read, stored);
+        }
     }
 }

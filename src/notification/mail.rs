@@ -1,21 +1,17 @@
 //! Mail, through one server that whoever runs the cluster names.
 
-use std::time::Duration;
-
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::{Attachment, Mailbox, MessageBuilder, MultiPart, SinglePart};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::{AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
+use lettre::transport::smtp::client::Certificate;
 
 use super::message::Message;
-
-/// How long the server may take for each step.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use super::sending::DeliveryWarning;
+use super::smtp::SmtpClient;
 
 /// The server that takes mail, and from whom mail is.
 #[derive(Clone)]
 pub struct MailServer {
-    transport: AsyncSmtpTransport<Tokio1Executor>,
+    client: SmtpClient,
     from: Mailbox,
 }
 
@@ -23,9 +19,7 @@ pub struct MailServer {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MailServerError {
     /// The server's URL.
-    #[error(
-        "a URL such as smtps://user@mail.example, or smtp://mail.example:25 without TLS, is expected: {0}"
-    )]
+    #[error("a URL such as smtps://user@mail.example or smtp://mail.example:25 is expected: {0}")]
     Server(String),
     /// The sender.
     #[error("an address such as `Escapement <escapement@example.com>` is expected: {0}")]
@@ -45,22 +39,27 @@ impl MailServer {
     /// # Errors
     /// [`MailServerError`].
     pub fn new(url: &str, password: Option<String>, from: &str) -> Result<Self, MailServerError> {
-        let wrong = |error: &dyn std::fmt::Display| MailServerError::Server(error.to_string());
-        let parsed = reqwest::Url::parse(url).map_err(|error| wrong(&error))?;
-        let mut builder = AsyncSmtpTransport::<Tokio1Executor>::from_url(url)
-            .map_err(|error| wrong(&error))?
-            .timeout(Some(TIMEOUT));
-        if let Some(password) = password {
-            let user =
-                percent_encoding::percent_decode_str(parsed.username()).decode_utf8_lossy().into_owned();
-            builder = builder.credentials(Credentials::new(user, password));
-        }
+        Self::trusting(url, password, from, Vec::new())
+    }
+
+    /// As [`MailServer::new`], and trusts these certificate authorities in addition to the system's.
+    pub(crate) fn trusting(
+        url: &str,
+        password: Option<String>,
+        from: &str,
+        authorities: Vec<Certificate>,
+    ) -> Result<Self, MailServerError> {
+        let client = SmtpClient::new(url, password, authorities).map_err(MailServerError::Server)?;
         let from = from.parse().map_err(|error| MailServerError::From(format!("{error}")))?;
-        Ok(Self { transport: builder.build(), from })
+        Ok(Self { client, from })
     }
 
     /// Hands a message over, to all of these at once.
-    pub(super) async fn send(&self, to: &[String], message: &Message) -> Result<(), String> {
+    pub(super) async fn send(
+        &self,
+        to: &[String],
+        message: &Message,
+    ) -> Result<Option<DeliveryWarning>, String> {
         let mut builder = MessageBuilder::new().from(self.from.clone()).subject(one_line(&message.title()));
         for address in to {
             builder = builder.to(address.parse().map_err(|error| format!("{address}: {error}"))?);
@@ -86,32 +85,13 @@ impl MailServer {
             }
         };
         let mail = mail.map_err(|error| error.to_string())?;
-        self.transport
-            .send(mail)
-            .await
-            .map(drop)
-            .map_err(|error| format!("the mail server: {}", whole(&error)))
+        self.client.send(&mail).await
     }
 }
 
 /// A header ends with its line.
 fn one_line(text: &str) -> String {
     text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect()
-}
-
-/// An error with what is behind it.
-fn whole(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(deeper) = cause {
-        let deeper_text = deeper.to_string();
-        if !text.contains(&deeper_text) {
-            text.push_str(": ");
-            text.push_str(&deeper_text);
-        }
-        cause = deeper.source();
-    }
-    text
 }
 
 /// Whether mail can be sent to this address.

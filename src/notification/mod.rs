@@ -5,6 +5,7 @@
 //! under the same key however often it is tried. Absent on purpose: when something is told, which is for the leader's notifier.
 
 mod channel;
+mod channel_url;
 mod findings;
 mod link;
 mod mail;
@@ -12,6 +13,7 @@ mod message;
 mod payload;
 mod rule;
 mod sending;
+mod smtp;
 
 pub(crate) use channel::HIDDEN;
 pub use channel::{Channel, Escalation, Ways};
@@ -21,4 +23,4 @@ pub(crate) use mail::is_address;
 pub use mail::{MailServer, MailServerError};
 pub use message::{Message, Subject, WrittenReport};
 pub use rule::{EVENTS, Rule, TaskScope};
-pub use sending::{Messenger, Nobody, Sender, Unsent};
+pub use sending::{DeliveryWarning, Messenger, Nobody, Sender, Unsent};

@@ -3,8 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use escapement_actors::ports::Clock;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 
 use super::channel::Channel;
 use super::mail::MailServer;
@@ -17,10 +17,31 @@ use crate::executor::{Outlet, SecretSource, with_secrets};
 #[error("{0}")]
 pub struct Unsent(pub String);
 
+/// A problem with a delivery that succeeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeliveryWarning {
+    /// The mail server did not offer STARTTLS, and a password was sent to it.
+    #[error(
+        "the mail server does not offer STARTTLS, so the password is sent in clear text. Enable TLS on the server, or set \
+         `?tls=required` in email.server to refuse this or `?tls=off` to accept it"
+    )]
+    PasswordInClearText,
+}
+
 /// Takes messages to people and programs.
 pub trait Messenger: Send + Sync + 'static {
     /// Sends a message by one way; returns when it was taken.
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), Unsent>>;
+
+    /// As [`Messenger::send`], and returns the warning about the delivery, if there is one.
+    fn send_with_warning(
+        &self,
+        channel: Channel,
+        message: Message,
+    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, Unsent>> {
+        self.send(channel, message).map_ok(|()| None).boxed()
+    }
 }
 
 /// Takes every message, and tells nobody.
@@ -69,18 +90,19 @@ impl Sender {
         let _ = self.0.outlet.set(outlet);
     }
 
-    async fn carry(&self, channel: Channel, message: &Message) -> Result<(), String> {
+    async fn carry(&self, channel: Channel, message: &Message) -> Result<Option<DeliveryWarning>, String> {
         let Parts { outlet, secrets, mail, clock, .. } = &*self.0;
         let open = |text: &str| with_secrets(&message.tenant, secrets, text);
+        let open_url = |text: &str| open(text).and_then(http_url);
         let actions = match channel {
             Channel::Webhook { url, secret } => {
                 let secret = secret.as_deref().map(open).transpose()?;
-                vec![payload::webhook(open(&url)?, secret.as_deref(), message, clock.now())]
+                vec![payload::webhook(open_url(&url)?, secret.as_deref(), message, clock.now())]
             }
-            Channel::Slack { url } => vec![payload::slack(open(&url)?, message)],
-            Channel::Teams { url } => vec![payload::teams(open(&url)?, message)],
+            Channel::Slack { url } => vec![payload::slack(open_url(&url)?, message)],
+            Channel::Teams { url } => vec![payload::teams(open_url(&url)?, message)],
             Channel::Pagerduty { routing_key, url } => {
-                payload::pagerduty(url.as_deref().map(open).transpose()?, &open(&routing_key)?, message)
+                payload::pagerduty(url.as_deref().map(open_url).transpose()?, &open(&routing_key)?, message)
             }
             Channel::Program { program, args } => vec![payload::program(program, args, message)],
             Channel::Email { to } => {
@@ -95,12 +117,31 @@ impl Sender {
         for action in actions {
             outlet.carry_out(&message.tenant, &message.id, action).await?;
         }
-        Ok(())
+        Ok(None)
+    }
+}
+
+/// Refuses a URL of another scheme. The executor's error would quote the scheme, which in a secret such as `token:x@host` is a
+/// credential, and viewers can read delivery errors.
+fn http_url(url: String) -> Result<String, String> {
+    match url::Url::parse(&url) {
+        Ok(parsed) if !matches!(parsed.scheme(), "http" | "https") => {
+            Err("the channel's URL must begin with http:// or https://".into())
+        }
+        _ => Ok(url),
     }
 }
 
 impl Messenger for Sender {
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), Unsent>> {
+        self.send_with_warning(channel, message).map_ok(drop).boxed()
+    }
+
+    fn send_with_warning(
+        &self,
+        channel: Channel,
+        message: Message,
+    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, Unsent>> {
         let (sender, message) = (self.clone(), message.leading_to(&self.0.site, self.0.links.as_ref()));
         async move { sender.carry(channel, &message).await.map_err(Unsent) }.boxed()
     }

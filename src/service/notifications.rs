@@ -19,7 +19,9 @@ use super::failure::ServiceError;
 use super::notifying::queueing_task;
 use super::secrets;
 use super::validation::{Fault, notification_name};
-use crate::notification::{Channel, HIDDEN, Message, ProblemLink, Rule, Subject, Ways, WrittenReport};
+use crate::notification::{
+    Channel, DeliveryWarning, HIDDEN, Message, ProblemLink, Rule, Subject, Ways, WrittenReport,
+};
 use crate::security::{Permission, Principal, Role};
 
 /// What a client wants to be told, and how.
@@ -126,7 +128,7 @@ impl Service {
         if let Some((_, before)) = self.find_notification(caller.tenant(), name)? {
             wanted.ways.restore(before);
         }
-        if json(&wanted.ways)?.contains(&format!("\"{HIDDEN}\"")) {
+        if json(&wanted.ways)?.contains(&format!("\"{HIDDEN}\"")) || wanted.ways.has_masked_url() {
             let detail = format!("`{HIDDEN}` stands for what is kept, and nothing is: write it out");
             return Err(ServiceError::Invalid { faults: vec![Fault { pointer: "/channel".into(), detail }] });
         }
@@ -259,6 +261,18 @@ impl Service {
     /// # Errors
     /// [`ServiceError::NotTaken`] when it was not taken.
     pub async fn test_notification(&self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
+        self.test_notification_with_warning(caller, name).await.map(drop)
+    }
+
+    /// As [`Service::test_notification`], and returns the warning about the delivery, if there is one.
+    ///
+    /// # Errors
+    /// [`ServiceError::NotTaken`] when the channel did not accept the message.
+    pub async fn test_notification_with_warning(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<Option<DeliveryWarning>, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         self.known_notification(caller, name).await?;
         let (_, ways) = self.find_notification(caller.tenant(), name)?.ok_or_else(|| no_such(name))?;
@@ -308,7 +322,8 @@ impl Service {
             subjects: Vec::new(),
             report: Some(Box::new(report)),
         };
-        self.deliver(caller, ways.channel, message).await.map_err(|reason| ServiceError::NotTaken { reason })
+        let delivered = self.deliver(caller, ways.channel, message).await;
+        delivered.map(drop).map_err(|reason| ServiceError::NotTaken { reason })
     }
 
     async fn known_notification(&self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
@@ -361,10 +376,11 @@ impl Service {
             problem: *problem,
             acknowledged: stored.acknowledged.get(task).filter(|found| holds(found)).cloned(),
         };
+        let may_manage = caller.may(Permission::ManageNotifications).is_ok();
         Ok(Some(NotificationView {
             name: name.into(),
             rule: read_rule(&stored)?,
-            ways: ways.hidden(),
+            ways: if may_manage { ways.hidden() } else { ways.hidden_from_viewers() },
             version: stored.version,
             updated_at: stored.updated_at,
             updated_by: stored.updated_by.clone(),

@@ -25,7 +25,9 @@ use super::notifications::read_rule;
 use super::validation::Publication;
 use super::{Service, history::LineStream};
 use crate::json;
-use crate::notification::{Channel, Finding, Findings, Group, Message, Rule, Seen, Subject, Ways};
+use crate::notification::{
+    Channel, DeliveryWarning, Finding, Findings, Group, Message, Rule, Seen, Subject, Ways,
+};
 use crate::security::{Principal, Role};
 
 /// How long nothing more must come before what was found is told.
@@ -243,13 +245,20 @@ impl Service {
         caller: &Caller,
         channel: Channel,
         message: Message,
-    ) -> Result<(), String> {
+    ) -> Result<Option<DeliveryWarning>, String> {
         let told = match channel {
             Channel::Event { event } => self.publish_message(caller, event, message).await,
             Channel::Queue { queue } => self.queue_message(caller, &queue, message).await,
-            channel => return self.parts.messenger.send(channel, message).await.map_err(|unsent| unsent.0),
+            channel => {
+                return self
+                    .parts
+                    .messenger
+                    .send_with_warning(channel, message)
+                    .await
+                    .map_err(|unsent| unsent.0);
+            }
         };
-        told.map_err(|error| error.to_string())
+        told.map(|()| None).map_err(|error| error.to_string())
     }
 
     /// Publishes a message as an event, once however often it is tried.

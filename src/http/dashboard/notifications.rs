@@ -9,11 +9,13 @@ use escapement_domain::notification::Delivery;
 use super::csv::{Rows, table, told as cell};
 use super::frame::{Frame, Page, Visitor, see};
 use super::words::{Moment, counted};
-use crate::notification::{Channel, Rule};
+use crate::notification::{Channel, DeliveryWarning, Rule};
 use crate::security::Permission;
 use crate::service::{Caller, Consistency, NotificationView, ProblemView};
 
 const CSV_HEAD: &str = "notification,task_id,task,failures_in_a_row,since,looked_after_by";
+/// The value of the parameter `warning` with which the page shows [`DeliveryWarning::PasswordInClearText`] after a test.
+const CLEAR_TEXT_WARNING: &str = "clear-text-password";
 
 #[derive(Template)]
 #[template(path = "notifications.html", config = "src/http/dashboard/askama.toml")]
@@ -21,6 +23,7 @@ struct NotificationsPage {
     frame: Frame,
     headline: String,
     may_manage: bool,
+    warning: Option<DeliveryWarning>,
     notifications: Vec<Notice>,
 }
 
@@ -70,10 +73,12 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         (_, 0) => "People are told when tasks fail".into(),
         (_, late) => format!("{} cannot be delivered", counted(late, "notification", "notifications")),
     };
+    let warns = visitor.call.parameters()?.text("warning").is_some_and(|name| name == CLEAR_TEXT_WARNING);
     let page = NotificationsPage {
         frame: Frame::new("Notifications", "Notifications", &visitor),
         headline,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
+        warning: warns.then_some(DeliveryWarning::PasswordInClearText),
         notifications,
     };
     Ok(visitor.show(&page))
@@ -151,8 +156,13 @@ fn way(channel: &Channel) -> String {
 }
 
 pub(super) async fn test(visitor: Visitor) -> Page {
-    visitor.call.service.test_notification(&visitor.caller, visitor.call.segment("name")).await?;
-    Ok(see("/notifications"))
+    let name = visitor.call.segment("name");
+    Ok(match visitor.call.service.test_notification_with_warning(&visitor.caller, name).await? {
+        Some(DeliveryWarning::PasswordInClearText) => {
+            see(&format!("/notifications?warning={CLEAR_TEXT_WARNING}"))
+        }
+        None => see("/notifications"),
+    })
 }
 
 pub(super) async fn acknowledge(visitor: Visitor) -> Page {

@@ -69,7 +69,7 @@ pub(in crate::http) struct TaskScope {
 }
 
 /// By which way messages go. Texts may name secrets as `{{secrets.NAME}}`; what is secret in them is answered as `***`, which may be
-/// sent back.
+/// sent back. Callers without `notifications.manage` see only the scheme, host and port of a URL, and no arguments of a program.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 #[allow(dead_code, reason = "the shape of a schema")]

@@ -1,25 +1,72 @@
-//! A real mail server (RFC 5321) that takes every mail and keeps it.
+//! A real mail server (RFC 5321) that takes every mail and keeps it, optionally with TLS and a self-signed certificate.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+/// How the server supports TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tls {
+    Absent,
+    /// By STARTTLS.
+    Offered,
+    /// From the first byte.
+    Implicit,
+}
 
 /// The server; it listens until the test process ends.
 #[derive(Clone, Debug)]
 pub(crate) struct MailServer {
     address: SocketAddr,
-    mails: Arc<Mutex<Vec<String>>>,
+    tls: Tls,
+    config: Arc<ServerConfig>,
+    certificate: String,
+    received: Arc<Mutex<Received>>,
+}
+
+#[derive(Debug, Default)]
+struct Received {
+    mails: Vec<String>,
+    clear_commands: Vec<String>,
+    encrypted_commands: Vec<String>,
 }
 
 impl MailServer {
-    /// Starts a server.
+    /// Starts a server without TLS.
     pub(crate) fn start() -> Self {
+        Self::start_with(Tls::Absent)
+    }
+
+    /// Starts a server whose certificate names its address.
+    pub(crate) fn start_with(tls: Tls) -> Self {
+        Self::start_named(tls, "127.0.0.1")
+    }
+
+    /// Starts a server with a certificate for this name.
+    pub(crate) fn start_named(tls: Tls, name: &str) -> Self {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).expect("a certificate");
+        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .and_then(|config| {
+                config.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key.into())
+            })
+            .expect("a TLS configuration");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let server = Self { address: listener.local_addr().expect("bound"), mails: Arc::default() };
+        let server = Self {
+            address: listener.local_addr().expect("bound"),
+            tls,
+            config: Arc::new(config),
+            certificate: made.cert.pem(),
+            received: Arc::default(),
+        };
         let serving = server.clone();
         std::thread::spawn(move || {
             // Whoever hangs up in the middle has sent nothing.
-            listener.incoming().flatten().for_each(|stream| drop(serving.serve(&stream)));
+            listener.incoming().flatten().for_each(|stream| drop(serving.serve(stream)));
         });
         server
     }
@@ -29,19 +76,64 @@ impl MailServer {
         format!("smtp://{}", self.address)
     }
 
-    /// Every mail so far: who it is for, and its text with its headers.
-    pub(crate) fn mails(&self) -> Vec<String> {
-        self.mails.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
     }
 
-    fn serve(&self, mut stream: &TcpStream) -> std::io::Result<()> {
+    /// Its certificate, in PEM.
+    pub(crate) fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// Every mail so far: who it is for, and its text with its headers.
+    pub(crate) fn mails(&self) -> Vec<String> {
+        self.received().mails.clone()
+    }
+
+    /// The commands that arrived without TLS.
+    pub(crate) fn clear_commands(&self) -> Vec<String> {
+        self.received().clear_commands.clone()
+    }
+
+    /// The commands that arrived over TLS.
+    pub(crate) fn encrypted_commands(&self) -> Vec<String> {
+        self.received().encrypted_commands.clone()
+    }
+
+    fn received(&self) -> MutexGuard<'_, Received> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
+        const GREETING: &[u8] = b"220 mail.example\r\n";
+        if self.tls != Tls::Implicit {
+            stream.write_all(GREETING)?;
+            if !self.converse(&mut stream, false)? {
+                return Ok(());
+            }
+        }
+        let connection = ServerConnection::new(self.config.clone()).map_err(io::Error::other)?;
+        let mut stream = StreamOwned::new(connection, stream);
+        if self.tls == Tls::Implicit {
+            stream.write_all(GREETING)?;
+        }
+        self.converse(&mut stream, true).map(drop)
+    }
+
+    /// Responds to commands, and returns whether the client goes on with a TLS handshake.
+    fn converse(&self, stream: &mut (impl Read + Write), is_encrypted: bool) -> io::Result<bool> {
+        let offers_tls = self.tls == Tls::Offered && !is_encrypted;
         let (mut mail, mut is_text) = (String::new(), false);
-        stream.write_all(b"220 mail.example\r\n")?;
-        for line in BufReader::new(stream).lines() {
-            let line = line?;
+        let mut stream = BufReader::new(stream);
+        while let Some(line) = stream.by_ref().lines().next().transpose()? {
+            match (is_text, is_encrypted) {
+                (true, _) => {}
+                (false, true) => self.received().encrypted_commands.push(line.clone()),
+                (false, false) => self.received().clear_commands.push(line.clone()),
+            }
             let answer = match line.split([' ', ':']).next().unwrap_or_default() {
                 "." if is_text => {
-                    self.mails.lock().unwrap_or_else(PoisonError::into_inner).push(std::mem::take(&mut mail));
+                    self.received().mails.push(std::mem::take(&mut mail));
                     is_text = false;
                     "250 taken"
                 }
@@ -49,6 +141,12 @@ impl MailServer {
                     mail += &format!("{line}\n");
                     continue;
                 }
+                "EHLO" if offers_tls => "250-mail.example\r\n250-STARTTLS\r\n250 AUTH PLAIN",
+                "EHLO" => "250-mail.example\r\n250 AUTH PLAIN",
+                "STARTTLS" if offers_tls => {
+                    return stream.get_mut().write_all(b"220 ready\r\n").map(|()| true);
+                }
+                "AUTH" => "235 accepted",
                 "DATA" => {
                     is_text = true;
                     "354 go on"
@@ -57,11 +155,11 @@ impl MailServer {
                     mail += &format!("{line}\n");
                     "250 known"
                 }
-                "QUIT" => return stream.write_all(b"221 bye\r\n"),
+                "QUIT" => return stream.get_mut().write_all(b"221 bye\r\n").map(|()| false),
                 _ => "250 fine",
             };
-            stream.write_all(format!("{answer}\r\n").as_bytes())?;
+            stream.get_mut().write_all(format!("{answer}\r\n").as_bytes())?;
         }
-        Ok(())
+        Ok(false)
     }
 }

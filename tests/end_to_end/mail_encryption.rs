@@ -1,0 +1,119 @@
+//! Mail uses TLS when the server offers it, and a password never travels in clear text unnoticed.
+
+use std::fs;
+
+use tempfile::NamedTempFile;
+
+use crate::harness::development::Development;
+use crate::harness::mail::{MailServer, Tls};
+use crate::harness::program::{Ran, ask};
+
+/// Starts a node that sends mail to `url`, in which `SERVER` stands for the server's address.
+fn node(server: &MailServer, url: &str, trusts_server: bool) -> Development {
+    let file = |contents: &str| {
+        let file = NamedTempFile::new().expect("a temporary file");
+        fs::write(&file, contents).expect("written");
+        file
+    };
+    let (password, authority) = (file("s3cret\n"), file(server.certificate()));
+    let development = Development::start_as(|mut command| {
+        command.env("ESCAPEMENT__EMAIL__SERVER", url.replace("SERVER", &server.address().to_string()));
+        command.env("ESCAPEMENT__EMAIL__FROM", "escapement@example.com");
+        if url.contains("ann@") {
+            command.env("ESCAPEMENT__EMAIL__PASSWORD_FILE", password.path());
+        }
+        if trusts_server {
+            command.env("ESCAPEMENT__EXECUTION__CA_FILE", authority.path());
+        }
+        command
+    });
+    ask(&development.api(), &["notification", "put", "ops", "--email", "ops@example.com"], None).expect(0);
+    development
+}
+
+fn send_test(development: &Development) -> Ran {
+    ask(&development.api(), &["notification", "test", "ops"], None)
+}
+
+/// `AUTH PLAIN` for ann and s3cret.
+const LOGIN: &str = "AUTH PLAIN AGFubgBzM2NyZXQ=";
+
+fn has(commands: &[String], start: &str) -> bool {
+    commands.iter().any(|command| command.starts_with(start))
+}
+
+#[test]
+fn the_password_is_encrypted_and_the_ca_file_is_trusted() {
+    for (tls, url) in [
+        (Tls::Offered, "smtp://ann@SERVER"),
+        (Tls::Offered, "smtp://ann:s3cret@SERVER?tls=required"),
+        (Tls::Implicit, "smtps://ann@SERVER"),
+    ] {
+        let server = MailServer::start_with(tls);
+        let sent = send_test(&node(&server, url, true)).expect(0);
+        assert!(!sent.err.contains("warning"), "{url}: {sent:?}");
+        assert!(has(&server.encrypted_commands(), LOGIN) && !has(&server.clear_commands(), "AUTH"), "{url}");
+        assert_eq!(server.mails().len(), 1, "{url}");
+    }
+}
+
+#[test]
+fn an_untrusted_certificate_stops_the_password_until_the_operator_opts_out() {
+    let server = MailServer::start_named(Tls::Offered, "other.example");
+    let refused = send_test(&node(&server, "smtp://ann@SERVER", false)).expect(1);
+    for advice in ["execution.ca_file", "?tls=unverified", "?tls=off"] {
+        assert!(refused.err.contains(advice), "{refused:?}");
+    }
+    assert!(!has(&server.clear_commands(), "AUTH") && server.encrypted_commands().is_empty());
+    assert!(server.mails().is_empty());
+
+    send_test(&node(&server, "smtp://ann@SERVER?tls=unverified", false)).expect(0);
+    assert!(has(&server.encrypted_commands(), LOGIN) && !has(&server.clear_commands(), "AUTH"));
+
+    let sent = send_test(&node(&server, "smtp://ann@SERVER?tls=off", false)).expect(0);
+    assert!(has(&server.clear_commands(), LOGIN) && !sent.err.contains("warning"), "{sent:?}");
+}
+
+#[test]
+fn a_trusted_certificate_for_another_name_is_refused() {
+    let server = MailServer::start_named(Tls::Implicit, "other.example");
+    let refused = send_test(&node(&server, "smtps://ann@SERVER", true)).expect(1);
+    assert!(
+        refused.err.contains("not valid for name") && refused.err.contains("?tls=unverified"),
+        "{refused:?}"
+    );
+    assert!(server.encrypted_commands().is_empty());
+}
+
+#[test]
+fn a_relay_without_a_password_may_have_a_self_signed_certificate() {
+    let server = MailServer::start_named(Tls::Offered, "other.example");
+    send_test(&node(&server, "smtp://SERVER", false)).expect(0);
+    assert!(has(&server.encrypted_commands(), "DATA") && !has(&server.clear_commands(), "MAIL"));
+}
+
+#[test]
+fn a_password_in_clear_text_is_reported_in_the_log_the_command_and_the_dashboard() {
+    let server = MailServer::start();
+    let development = node(&server, "smtp://ann@SERVER", false);
+    let warning = "password is sent in clear text";
+    let sent = send_test(&development).expect(0);
+    assert!(sent.err.contains(warning) && has(&server.clear_commands(), LOGIN), "{sent:?}");
+    let log = development.node.printed();
+    assert!(log.lines().any(|line| line.contains("WARN") && line.contains(warning)), "{log}");
+
+    let api = development.api();
+    let cookie = format!("escapement={}", api.token.as_deref().expect("a token"));
+    let browse = |method: &str, path: &str| api.anonymous().send(method, path, &[("Cookie", &cookie)], None);
+    let tested = browse("POST", "/notifications/ops/test");
+    assert!(browse("GET", tested.header("Location").expect("a redirect")).body.contains(warning));
+    assert!(!browse("GET", "/notifications").body.contains(warning));
+}
+
+#[test]
+fn required_tls_sends_nothing_to_a_server_without_it() {
+    let server = MailServer::start();
+    let refused = send_test(&node(&server, "smtp://ann@SERVER?tls=required", false)).expect(1);
+    assert!(refused.err.contains("does not offer STARTTLS"), "{refused:?}");
+    assert!(!has(&server.clear_commands(), "AUTH") && server.mails().is_empty());
+}
