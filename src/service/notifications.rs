@@ -16,6 +16,7 @@ use escapement_domain::timestamp::Timestamp;
 use super::Service;
 use super::caller::{Caller, Consistency};
 use super::failure::ServiceError;
+use super::notifying::notifier;
 use super::notifying::queueing_task;
 use super::secrets;
 use super::validation::{Fault, notification_name};
@@ -322,7 +323,8 @@ impl Service {
             subjects: Vec::new(),
             report: Some(Box::new(report)),
         };
-        let delivered = self.deliver(caller, ways.channel, message).await;
+        let notifier = notifier(caller.tenant(), caller.correlation_id.clone());
+        let delivered = self.deliver(&notifier, ways.channel, message).await;
         delivered.map(drop).map_err(|reason| ServiceError::NotTaken { reason })
     }
 

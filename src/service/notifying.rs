@@ -76,6 +76,17 @@ fn next_escalation(stored: &StoredNotification, ways: &Ways, now: Timestamp) -> 
     stored.problems.iter().filter_map(due).min()
 }
 
+/// The caller that delivers messages. An administrator chose the channel, so delivery has an administrator's rights.
+pub(super) fn notifier(tenant: &str, correlation_id: Arc<str>) -> Caller {
+    let principal = Principal {
+        subject: "notifications".into(),
+        tenant: tenant.into(),
+        roles: vec![Role::Admin],
+        limits: None,
+    };
+    Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local }
+}
+
 impl Service {
     /// Every notification of the cluster: whose it is, its name, and its version.
     pub(crate) fn all_notifications(&self) -> Vec<(Arc<str>, Arc<str>, u32)> {
@@ -94,17 +105,7 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]: start again after a moment.
     pub(crate) async fn notify_next(&self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let caller = Caller {
-            principal: Principal {
-                subject: "notifications".into(),
-                tenant: tenant.into(),
-                roles: vec![Role::Admin],
-                limits: None,
-            },
-            correlation_id: format!("notification-{name}").into(),
-            idempotency: None,
-            consistency: Consistency::Local,
-        };
+        let caller = notifier(tenant, format!("notification-{name}").into());
         let Some((stored, ways)) = self.find_notification(tenant, name)? else { return Ok(()) };
         let (version, rule) = (stored.version, read_rule(&stored)?);
         if stored.begun.is_none() && !self.may_tell(tenant, &rule) {
