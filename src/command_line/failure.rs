@@ -72,6 +72,11 @@ impl Failure {
         }
     }
 
+    /// Whether the node rejected the token, so that a retry with it is pointless.
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        matches!(self, Self::Refused(problem) if problem.answered == 401)
+    }
+
     fn advice(&self) -> Option<String> {
         match self {
             Self::Unreachable { .. } => {

@@ -142,6 +142,7 @@ impl LogsOptions {
                         return Err(Failure::stopped("the stream breaks off each time it is taken up"));
                     }
                 }
+                Err(error) if error.is_unauthenticated() => return Err(error),
                 Err(error) if tries == 0 && seen.is_none() || tries >= TRIES_MAX => return Err(error),
                 Err(_) => {}
             }

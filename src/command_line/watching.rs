@@ -63,6 +63,7 @@ impl WatchOptions {
                         show(&event.data, screen)?;
                     }
                 }
+                Err(error) if error.is_unauthenticated() => return Err(error),
                 Err(error) if tries == 0 && after == self.after || tries >= TRIES_MAX => return Err(error),
                 Err(_) => {}
             }
