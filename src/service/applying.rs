@@ -116,12 +116,13 @@ impl Service {
             let pointer: Arc<str> = task.pointer.as_str().into();
             match self.wish(caller, task, fresh, &names, &sent.delete) {
                 Ok(wish) => items.extend(wish.map(|wish| (pointer, wish))),
-                Err(ServiceError::Invalid { faults: found }) => faults.extend(found),
+                Err(ServiceError::Invalid { faults: found }) => {
+                    faults.extend(found.into_iter().take(FAULTS_MAX - faults.len()))
+                }
                 Err(error) => return Err(about(pointer, error)),
             }
         }
         if !faults.is_empty() {
-            faults.truncate(FAULTS_MAX);
             return Err(ServiceError::Invalid { faults }.into());
         }
         for (id, pointer) in &sent.delete {
