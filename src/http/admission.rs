@@ -10,29 +10,25 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::dev::ServiceRequest;
-use actix_web::http::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, ORIGIN};
-use actix_web::http::{Method, StatusCode};
+use actix_web::http::StatusCode;
+use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_domain::activity::{ActivityKind, SignIn};
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::timestamp::Timestamp;
 use governor::clock::Clock;
 use governor::middleware::NoOpMiddleware;
 use governor::state::keyed::DashMapStateStore;
 use governor::{Quota, RateLimiter};
 use parking_lot::Mutex;
 
-use super::dashboard::{self, OnceLink};
+use super::dashboard::OnceLink;
 use super::problem::Problem;
-use super::routes;
+use super::router;
 use crate::security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, TokenError, bearer};
 use crate::service::{Deed, Service};
 use crate::telemetry::CorrelationId;
 
-/// Paths that need no token.
-const OPEN: [&str; 4] = ["/healthz", "/readyz", "/openapi.json", "/.well-known/jwks.json"];
-/// Where jobs that run elsewhere say so: the path is their key.
-const PINGS: &str = "/ping/";
 /// Wrong tokens that one address may send at once, and each minute from then on, and steps of sign-ins.
 const WRONG_TOKENS: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 /// Those who ask that are remembered before those are forgotten who ask no more.
@@ -123,49 +119,34 @@ impl Admission {
         ClusterKey::of(&self.keys, self.service.vault())
     }
 
-    /// Waits for newer keys if a request has a token by one that is not there yet.
-    pub(super) async fn await_key(&self, request: &ServiceRequest) {
+    /// The token in the `Authorization` header. A malformed header counts as an invalid token.
+    pub(super) fn bearer_token<'r>(&self, request: &'r HttpRequest) -> Result<&'r str, Problem> {
         let header = request.headers().get(AUTHORIZATION).map(|value| value.to_str().unwrap_or("-"));
-        let token = bearer(header).ok().or_else(|| dashboard::token_in(request.headers()));
-        if let Some(token) = token {
-            self.keys.await_key_of(token).await;
-        }
+        bearer(header).map_err(|error| match error {
+            TokenError::Missing => error.into(),
+            _ => self.refuse(request, error),
+        })
     }
 
-    /// Who asks; `None` where nobody needs to say.
-    pub(super) fn admit(&self, request: &ServiceRequest) -> Result<Option<Principal>, Problem> {
-        if request.path() == "/" || dashboard::is_page(request.path()) {
-            return self.visitor(request);
-        }
-        let unsaid = !request.headers().contains_key(AUTHORIZATION);
-        let is_open = OPEN.contains(&request.path()) || request.path().starts_with(PINGS);
-        if is_open || unsaid && is_report(request) {
-            return Ok(None);
-        }
-        let principal = match self.holder(request) {
-            Ok(principal) => principal,
-            Err(TokenError::Missing) => return Err(TokenError::Missing.into()),
-            Err(error) => return Err(self.refuse(request.request(), error)),
-        };
-        if let Some(each) = &self.each {
-            let who = (principal.tenant.clone(), principal.subject.clone());
-            each.count(&who).map_err(|wait| {
-                self.note_refusal(&principal, request.request(), StatusCode::TOO_MANY_REQUESTS);
-                Problem::too_often("this token sends too many requests", wait)
-            })?;
-        }
-        Ok(Some(principal))
+    /// The holder of a token. An invalid one counts against the limit of the client's address.
+    pub(super) async fn identify(&self, token: &str, request: &HttpRequest) -> Result<Principal, Problem> {
+        self.keys.await_key_of(token).await;
+        self.holder_of(token, request).map_err(|error| self.refuse(request, error))
     }
 
-    /// Who looks at a page, by the token in their cookie; nobody if there is none that is right.
-    fn visitor(&self, request: &ServiceRequest) -> Result<Option<Principal>, Problem> {
-        let headers = request.headers();
-        if request.method() == Method::POST && !is_of_this_site(headers) {
-            return Err(Problem::bad_header("this form was not sent by a page of this site"));
-        }
-        let holder =
-            dashboard::token_in(headers).and_then(|token| self.holder_of(token, request.request()).ok());
-        Ok(holder.filter(|holder| holder.limits.is_none()))
+    /// Counts a request against `requests_per_second`.
+    pub(super) fn count_request(&self, principal: &Principal, request: &HttpRequest) -> Result<(), Problem> {
+        let Some(each) = &self.each else { return Ok(()) };
+        each.count(&(principal.tenant.clone(), principal.subject.clone())).map_err(|wait| {
+            self.note_refusal(principal, request, StatusCode::TOO_MANY_REQUESTS);
+            Problem::too_often("this token sends too many requests", wait)
+        })
+    }
+
+    /// Checks the token of a request that is still open. Counts against no limit.
+    pub(super) fn check_again(&self, token: &str) -> Result<(), TokenError> {
+        // The leeway for the issuer's clock would use up the five seconds within which a stream has to close.
+        self.verify(token, self.service.now().plus(Keys::LEEWAY)).map(drop)
     }
 
     /// Takes a token for the pages.
@@ -202,8 +183,8 @@ impl Admission {
 
     /// Has the event log tell that a request was refused to somebody with a valid token.
     pub(super) fn note_refusal(&self, who: &Principal, request: &HttpRequest, status: StatusCode) {
-        let pattern = routes::pattern_of(request.match_pattern().as_deref());
-        let call = format!("{} {pattern}", routes::method_name(request.method())).into();
+        let (method, pattern) = (router::method_label(request.method()), router::route_label(request));
+        let call = format!("{method} {pattern}").into();
         let kind = ActivityKind::RequestsRefused { call, status: status.as_u16() };
         self.record(kind, Some(who), request);
     }
@@ -228,25 +209,26 @@ impl Admission {
         if is_it { once.take().map(|link| link.token) } else { None }
     }
 
-    fn holder(&self, request: &ServiceRequest) -> Result<Principal, TokenError> {
-        let header = request.headers().get(AUTHORIZATION).map(|value| value.to_str().unwrap_or("-"));
-        self.holder_of(bearer(header)?, request.request())
-    }
-
     fn holder_of(&self, token: &str, request: &HttpRequest) -> Result<Principal, TokenError> {
-        let Some(key) = ApiKeyText::read(token) else {
-            let (principal, name) = self.keys.verify_named(token, self.service.now())?;
-            self.service.check_standing(&principal, name.as_deref())?;
-            // The cluster's own tenant belongs to no token.
-            let is_cluster = principal.tenant == CLUSTER_TENANT;
-            return if is_cluster { Err(TokenError::NoTenant) } else { Ok(principal) };
-        };
-        let (principal, is_to_be_noted) = self.service.holder_of(&key, self.keys.roles())?;
-        self.service.check_standing(&principal, None)?;
+        let (principal, is_to_be_noted) = self.verify(token, self.service.now())?;
         if is_to_be_noted {
             self.note(&principal, request);
         }
         Ok(principal)
+    }
+
+    /// The holder of an API key, or of a JSON Web Token as of `now`; and whether the use of the key is to be noted.
+    fn verify(&self, token: &str, now: Timestamp) -> Result<(Principal, bool), TokenError> {
+        let Some(key) = ApiKeyText::read(token) else {
+            let (principal, name) = self.keys.verify_named(token, now)?;
+            self.service.check_standing(&principal, name.as_deref())?;
+            // The cluster's own tenant belongs to no token.
+            let is_cluster = principal.tenant == CLUSTER_TENANT;
+            return if is_cluster { Err(TokenError::NoTenant) } else { Ok((principal, false)) };
+        };
+        let (principal, is_to_be_noted) = self.service.holder_of(&key, self.keys.roles())?;
+        self.service.check_standing(&principal, None)?;
+        Ok((principal, is_to_be_noted))
     }
 
     /// Notes the use of an API key, aside from the request.
@@ -278,20 +260,4 @@ fn address_of(request: &HttpRequest) -> IpAddr {
 fn correlation_of(request: &HttpRequest) -> Arc<str> {
     let extensions = request.extensions();
     extensions.get::<CorrelationId>().map_or_else(Arc::default, |correlation| correlation.as_str().into())
-}
-
-/// Whether a form was sent by a page of this site, as far as its browser says.
-fn is_of_this_site(headers: &HeaderMap) -> bool {
-    let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("-"));
-    let site = text(HeaderName::from_static("sec-fetch-site"));
-    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
-    site.is_none_or(|site| matches!(site, "same-origin" | "none"))
-        && origin.is_none_or(|host| Some(host) == text(HOST))
-}
-
-/// Whether the lease token in the content may stand for a token: a report on an attempt, by its target.
-fn is_report(request: &ServiceRequest) -> bool {
-    let of = request.path().strip_prefix("/api/executions/").and_then(|rest| rest.split_once('/'));
-    request.method() == Method::POST
-        && of.is_some_and(|(_, what)| matches!(what, "heartbeat" | "progress" | "complete"))
 }

@@ -1,7 +1,10 @@
 //! Changes of several tasks in one step.
 
 use actix_web::HttpResponse;
+use escapement_domain::answer::Rejection;
+use escapement_domain::limits::BULK_TASKS_MAX;
 
+use super::batch;
 use super::dto::applying::{TaskChanges, TaskChangesResult};
 use super::problem::Problem;
 use super::request::{Call, Content};
@@ -27,6 +30,9 @@ pub(super) async fn apply(call: Call, body: Content) -> Answer {
     let mut parameters = call.parameters()?;
     let is_dry = parameters.flag("dry_run");
     parameters.finish()?;
+    batch::check_size(&body, |_| {
+        Rejection::TooMany { what: "tasks in one request".into(), limit: BULK_TASKS_MAX as u64 }.into()
+    })?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     match call.service.apply_tasks(&caller, node, is_dry).await {

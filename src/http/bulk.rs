@@ -1,7 +1,9 @@
 //! Many tasks at once.
 
 use actix_web::HttpResponse;
+use escapement_domain::limits::BULK_TASKS_MAX;
 
+use super::batch;
 use super::dto::bulk::BulkResult;
 use super::problem::Problem;
 use super::request::{Call, Content};
@@ -9,9 +11,6 @@ use crate::json::Node;
 use crate::service::BulkOutcome;
 use crate::service::validation::{Fault, Faults};
 use crate::task_document::TaskDefinition;
-
-/// Bytes of the body of a bulk.
-pub(super) const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Creates up to 10,000 tasks: each for itself, or with `atomic=true` all or none.
 #[utoipa::path(
@@ -30,6 +29,10 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
     let mut parameters = call.parameters()?;
     let atomic = parameters.flag("atomic");
     parameters.finish()?;
+    batch::check_size(&body, |count| {
+        let detail = format!("at most {BULK_TASKS_MAX} tasks are allowed; these are {count}");
+        Problem::invalid(vec![Fault { pointer: String::new(), detail }])
+    })?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let (place, items) = items_of(node)?;
@@ -39,19 +42,27 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         for (index, item) in items.into_iter().enumerate() {
             match call.service.check_new_among(&caller, item, &format!("{place}/{index}"), &names) {
                 Ok(task) => checked.push(task),
-                Err(found) => faults.extend(found),
+                Err(found) => faults.extend(found.into_iter().take(FAULTS_MAX - faults.len())),
             }
         }
         if !faults.is_empty() {
-            faults.truncate(FAULTS_MAX);
             return Err(Problem::invalid_bulk(faults));
         }
         let created = call.service.create_tasks_atomically(&caller, checked).await;
         let created = created.map_err(|error| Problem::from(error).below(place))?;
         created.into_iter().map(BulkOutcome::Created).collect()
     } else {
-        let items =
-            items.into_iter().map(|item| call.service.check_new_among(&caller, item, "", &names)).collect();
+        let mut faults_left = FAULTS_MAX;
+        let check = |item| {
+            call.service.check_new_among(&caller, item, "", &names).map_err(|mut faults| {
+                // Beyond the limit, each invalid item still gets one reason.
+                faults.truncate(faults_left.max(1));
+                faults.shrink_to_fit();
+                faults_left = faults_left.saturating_sub(faults.len());
+                faults
+            })
+        };
+        let items = items.into_iter().map(check).collect();
         call.service.create_tasks(&caller, items).await?
     };
     Ok(HttpResponse::Ok().json(BulkResult::of(outcomes)))

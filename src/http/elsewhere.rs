@@ -17,13 +17,16 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, TRANSFER_ENCODING};
 use actix_web::{HttpRequest, HttpResponse};
 use futures::future::join_all;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Client, RequestBuilder, Response, redirect, retry};
 use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::front::CORRELATION_ID;
+use super::path_parameters::text_in;
 use super::problem::Problem;
 use super::request::IDEMPOTENCY_KEY;
+use super::router;
 use super::server::ServeError;
 use crate::keepalive::patient;
 use crate::security::certificates;
@@ -39,6 +42,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const STREAM_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long a node may take to answer for itself, where the answer does without it.
 const GLANCE: Duration = Duration::from_secs(1);
+/// Characters that are percent-encoded in a path parameter: all but the unreserved ones of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Puts questions to other nodes.
 pub(super) struct Elsewhere {
@@ -118,7 +123,7 @@ impl Elsewhere {
 
     /// The same request to another node.
     fn asking(&self, api: &str, request: &HttpRequest) -> Option<RequestBuilder> {
-        let url = format!("{}://{api}{}", self.scheme, request.uri());
+        let url = format!("{}://{api}{}", self.scheme, target(request)?);
         let method = reqwest::Method::from_bytes(request.method().as_str().as_bytes()).ok()?;
         let mut asked = self.client.request(method, url).header(SENT_ON, "1");
         for name in
@@ -152,6 +157,29 @@ pub(super) fn is_handed_back(response: &ServiceResponse<BoxBody>) -> bool {
 
 /// Marks an answer that came from another node.
 struct HandedBack;
+
+/// The path and query for another node, built from the matched route. The client's own spelling could reach another
+/// route there: a URL parser resolves dot segments and reads `\` as `/`.
+fn target(request: &HttpRequest) -> Option<String> {
+    let mut target = String::new();
+    for segment in router::matched(request)?.pattern.split('/').skip(1) {
+        target.push('/');
+        let Some(name) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else {
+            target.push_str(segment);
+            continue;
+        };
+        let value = text_in(request, name);
+        // No encoding keeps these from being resolved.
+        if value == "." || value == ".." {
+            return None;
+        }
+        target.extend(utf8_percent_encode(&value, RESERVED));
+    }
+    if let Some(query) = request.uri().query() {
+        target.extend(["?", query]);
+    }
+    Some(target)
+}
 
 fn may_be_sent_on(request: &HttpRequest) -> bool {
     let headers = request.headers();

@@ -1,8 +1,7 @@
-//! The door that every request comes through: its path is brought into one form, its token is checked, it gets its
-//! correlation id, and whatever went wrong behind the door leaves as a problem. `HEAD` is answered as `GET`, without the content.
+//! The middleware before the router: normalizes the path, assigns a correlation id, records metrics, and turns every
+//! error into a problem. `HEAD` is served as `GET`, without the body.
 //!
-//! Invariant: what is not named as open needs a token, a path that does not exist included. Reports on attempts are let
-//! through without one to their handlers, which demand the lease token of the attempt then.
+//! Absent on purpose: authentication and authorization, which need the matched route.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -20,9 +19,8 @@ use actix_web::{Error, HttpMessage as _, HttpRequest, web};
 use super::admission::Admission;
 use super::dashboard::OpenPages;
 use super::elsewhere::{self, Elsewhere};
-use super::limited_keys;
 use super::problem::Problem;
-use super::routes;
+use super::router;
 use crate::security::Principal;
 use crate::service::Service;
 use crate::telemetry::{Asked, CorrelationId, HttpLabels, Metrics, Spans, StatusClass};
@@ -96,41 +94,21 @@ pub(super) async fn front_door(
         !request.method().is_safe(),
         (shared.service.entropy(), shared.service.now()),
     );
-    let method = routes::method_name(request.method());
+    let method = router::method_label(request.method());
     let wants_head = request.method() == Method::HEAD;
     if wants_head {
         request.head_mut().method = Method::GET;
     }
     bring_into_form(&mut request);
     request.extensions_mut().insert(correlation.clone());
-    shared.admission.await_key(&request).await;
-    let response = match shared.admission.admit(&request) {
-        Ok(principal) => {
-            let within_limits = match principal {
-                Some(principal) => {
-                    request.extensions_mut().insert(principal.clone());
-                    limited_keys::check(&shared.service, &principal, &request).await
-                }
-                None => Ok(()),
-            };
-            match within_limits {
-                Ok(()) => {
-                    let response =
-                        Asked::during(traced.as_ref(), next.call(request)).await?.map_into_boxed_body();
-                    shared.elsewhere.complete(&shared.service, response).await
-                }
-                Err(problem) => request.error_response(problem),
-            }
-        }
-        Err(problem) => request.error_response(problem),
-    };
+    let response = Asked::during(traced.as_ref(), next.call(request)).await?.map_into_boxed_body();
     tell(&response, &correlation);
     if response.status() == StatusCode::FORBIDDEN
         && let Some(principal) = response.request().extensions().get::<Principal>()
     {
         shared.admission.note_refusal(principal, response.request(), response.status());
     }
-    let route = routes::pattern_of(response.request().match_pattern().as_deref());
+    let route = router::route_label(response.request());
     let response = leave(response, &correlation);
     let labels = HttpLabels { method, route, status: StatusClass::of(response.status().as_u16()) };
     let took = shared.service.clock().monotonic().saturating_sub(began);

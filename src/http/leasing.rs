@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Span;
 
 use super::dto::List;
 use super::dto::execution::Execution;
@@ -35,7 +36,13 @@ pub(super) async fn lease(call: Call, body: Content) -> Answer {
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let request = validation::lease_request(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
-    let leased = call.service.lease(&caller, &request).await?;
+    let leased = call.service.lease_while(&caller, &request, || call.check_credential().is_ok()).await?;
+    match call.check_credential() {
+        // The token was accepted for this request, and the worker can report with its next one.
+        Err(TokenError::Expired) if !leased.is_empty() || request.wait == Span::ZERO => {}
+        // If a revocation overtook the proposal, the payloads are withheld and the leases expire.
+        checked => checked?,
+    }
     let tell =
         |leased: &LeasedExecution| Leased::of(leased, caller.tenant(), known(&call, &caller, &leased.row));
     let items: Vec<Leased> = leased.iter().map(tell).collect();

@@ -1,16 +1,19 @@
 //! The API over HTTP: thin over [`service`](crate::service).
 //!
-//! Every request comes through one front door (form of the path, token, correlation id, problems) to a handler that reads
-//! the request, calls the service and writes the answer. Invariants: what is not open needs a token; what goes wrong is a
-//! problem (RFC 9457) that shows nothing of the node's insides; the shapes of the wire never leave this folder.
-//! Absent on purpose: rules, permissions, and everything that a simulated client would miss.
+//! A request passes `front` (path normalization, correlation id, problem details), the router and `authorization`, and
+//! reaches a handler that reads it, calls the service and writes the response. Invariants: every route declares its access
+//! in `routes`; an error is a problem (RFC 9457) that shows no internals; wire formats never leave this folder.
+//! Absent on purpose: rules, and everything that a simulated client would miss.
 
+mod access;
 mod admission;
 mod alerts;
 mod api_keys;
 mod applying;
 mod audit;
+mod authorization;
 mod backup;
+mod batch;
 mod breakers;
 mod bulk;
 mod calendars;
@@ -35,13 +38,16 @@ mod named_tasks;
 mod notifications;
 mod occurrences;
 mod openapi;
+mod path_parameters;
 mod pings;
 mod problem;
 mod publications;
 mod quotas;
 mod reports;
 mod request;
+mod revocation;
 mod revoked_tokens;
+mod router;
 mod routes;
 mod runs;
 mod schedules;

@@ -1,4 +1,4 @@
-//! The OpenAPI document, made of what the handlers declare beside themselves.
+//! The OpenAPI document, made of the route table and of what its handlers declare beside themselves.
 //!
 //! Defaults are said in words: generators of clients take a field with a `default` for one that must be there.
 
@@ -6,21 +6,15 @@ mod permissions;
 mod promised;
 mod tasks_schema;
 
-use std::collections::BTreeMap;
-
 use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::schema::Discriminator;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, Ref, RefOr, Response, Schema};
 use utoipa::{Modify, OpenApi};
 
-use self::permissions::Permissions;
 use super::problem::{PROBLEM_JSON, ProblemBody};
-use super::{
-    alerts, api_keys, applying, audit, backup, breakers, bulk, calendars, cluster, dead_letters, event_feed,
-    executions, gates, leasing, legal_holds, named_tasks, notifications, occurrences, pings, publications,
-    quotas, reports, revoked_tokens, runs, schedules, secrets, statistics, system, tasks, tenants, users,
-};
+use super::router::Address;
+use super::routes::OPERATIONS;
 
 pub use tasks_schema::tasks_schema;
 
@@ -28,26 +22,9 @@ pub use tasks_schema::tasks_schema;
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Escapement", description = "A scheduler that fires every task exactly once, on a Raft-replicated event log. A path answers with and without its trailing slash; /api/v1/… is the same as /api/…."),
-    paths(
-        tasks::create, tasks::list, tasks::upcoming, tasks::get, tasks::update, tasks::delete, tasks::run, tasks::pause,
-        named_tasks::get, named_tasks::put, named_tasks::plan, named_tasks::delete, applying::apply,
-        tasks::resume, tasks::next, tasks::explain, tasks::events, schedules::forecast, occurrences::change, occurrences::list, occurrences::backfill,
-        occurrences::backfills, occurrences::cancel_backfill, bulk::create, calendars::put, calendars::list, calendars::get,
-        calendars::delete, secrets::put, secrets::list, secrets::delete, api_keys::create, api_keys::list, api_keys::revoke, revoked_tokens::revoke, revoked_tokens::list, users::disable, users::list, users::enable,
-        notifications::put, notifications::list, notifications::get, notifications::delete, notifications::test, notifications::replay_after,
-        notifications::acknowledge, alerts::put, alerts::list, alerts::get, alerts::delete, alerts::test, pings::address, pings::ping, pings::ping_by_reading, pings::signal, pings::signal_by_reading, gates::put_pool, gates::list_pools, gates::get_pool, gates::delete_pool, gates::put_limit,
-        gates::list_limits, gates::get_limit, gates::delete_limit, quotas::put, quotas::list, quotas::delete, tenants::delete, breakers::list, breakers::get, breakers::put,
-        breakers::queues, breakers::queue_of, breakers::pause, breakers::resume,
-        publications::publish, event_feed::stream, executions::list, executions::get, executions::change, executions::logs,
-        executions::cancel, executions::retry, executions::status, statistics::statistics, reports::report, runs::get, runs::cancel, runs::retry, dead_letters::list, dead_letters::retry, executions::workers,
-        leasing::lease, leasing::heartbeat, leasing::progress, leasing::complete, audit::events, audit::chains, audit::checkpoint, audit::blocks,
-        audit::base, audit::fires, legal_holds::put, legal_holds::list, legal_holds::delete, cluster::status,
-        cluster::add_node, cluster::promote_node, cluster::drain_node, cluster::undrain_node, cluster::remove_node, cluster::transfer_leadership, cluster::reload_configuration, backup::create, system::healthz,
-        system::readyz, system::metrics, system::openapi, system::key_set, system::home,
-    ),
     components(schemas(ProblemBody<'static>)),
     security(("token" = [])),
-    modifiers(&Token, &Problems, &Variants, &Permissions),
+    modifiers(&Operations, &Token, &Problems, &Variants),
 )]
 struct Document;
 
@@ -59,21 +36,18 @@ pub(super) fn served() -> String {
     document.to_string()
 }
 
-/// The name of each call, by its method and the pattern of its path.
-pub(super) fn operation_ids() -> BTreeMap<(&'static str, String), String> {
-    let mut names = BTreeMap::new();
-    for (pattern, path) in Document::openapi().paths.paths {
-        let calls = [
-            ("GET", path.get),
-            ("PUT", path.put),
-            ("POST", path.post),
-            ("PATCH", path.patch),
-            ("DELETE", path.delete),
-        ];
-        let named = calls.into_iter().filter_map(|(method, call)| Some((method, call?.operation_id?)));
-        names.extend(named.map(|(method, name)| ((method, pattern.clone()), name)));
+/// The operations of the route table, with their schemas.
+struct Operations;
+
+impl Modify for Operations {
+    fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
+        for entry in OPERATIONS {
+            let Address::Operation(describe) = entry.address else { continue };
+            let mut part = describe();
+            operations(&mut part.paths).for_each(|operation| permissions::describe(operation, entry.access));
+            document.merge(part);
+        }
     }
-    names
 }
 
 /// How a token is sent.

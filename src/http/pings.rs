@@ -76,7 +76,7 @@ async fn hear(report: &Report, body: &Content, signal: Signal) -> Answer {
 
 /// Hears that a job which runs elsewhere has done its work; a body is kept as its result.
 #[utoipa::path(
-    post, path = "/ping/{key}", operation_id = "ping", tag = "pings", security(()),
+    post, path = "/ping/{key}", operation_id = "ping", tag = "pings",
     params(("key" = String, Path, description = "The key of the address")),
     responses((status = 200, description = "Heard", body = String), (status = 404, description = "The key is not known"))
 )]
@@ -86,7 +86,7 @@ pub(super) async fn ping(report: Report, body: Content) -> Answer {
 
 /// The same for whoever can only read an address.
 #[utoipa::path(
-    get, path = "/ping/{key}", operation_id = "ping_by_reading", tag = "pings", security(()),
+    get, path = "/ping/{key}", operation_id = "ping_by_reading", tag = "pings",
     params(("key" = String, Path, description = "The key of the address")),
     responses((status = 200, description = "Heard", body = String), (status = 404, description = "The key is not known"))
 )]
@@ -96,7 +96,7 @@ pub(super) async fn ping_by_reading(report: Report, body: Content) -> Answer {
 
 /// Hears that a job has begun (`start`), has failed (`fail`), or with which exit code it ended.
 #[utoipa::path(
-    post, path = "/ping/{key}/{signal}", operation_id = "ping_signal", tag = "pings", security(()),
+    post, path = "/ping/{key}/{signal}", operation_id = "ping_signal", tag = "pings",
     params(
         ("key" = String, Path, description = "The key of the address"),
         ("signal" = String, Path, description = "`start`, `fail`, or an exit code from 0 to 255", example = "start"),
@@ -118,7 +118,7 @@ pub(super) async fn signal(report: Report, body: Content) -> Answer {
 
 /// The same for whoever can only read an address.
 #[utoipa::path(
-    get, path = "/ping/{key}/{signal}", operation_id = "ping_signal_by_reading", tag = "pings", security(()),
+    get, path = "/ping/{key}/{signal}", operation_id = "ping_signal_by_reading", tag = "pings",
     params(
         ("key" = String, Path, description = "The key of the address"),
         ("signal" = String, Path, description = "`start`, `fail`, or an exit code from 0 to 255", example = "start"),

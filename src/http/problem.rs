@@ -36,7 +36,7 @@ pub(super) struct Problem {
     detail: String,
     errors: Vec<FieldError>,
     /// Seconds after which it may be tried again, if that is of use.
-    retry_after: Option<u64>,
+    pub(super) retry_after: Option<u64>,
     allow: Option<Box<HeaderValue>>,
 }
 

@@ -21,7 +21,9 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 
 use super::front::Shared;
+use super::path_parameters::{execution_in, parsed_in, task_in, text_in};
 use super::problem::Problem;
+use super::revocation::Credential;
 use crate::json::{self, Node, Shape};
 use crate::json::{Faults, guess};
 use crate::security::{Principal, TokenError};
@@ -57,6 +59,11 @@ pub(super) struct Report {
 pub(super) struct Content(web::Bytes);
 
 impl Content {
+    /// All of it, unparsed.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     /// The first bytes of it as text, whatever it is.
     pub(super) fn beginning(&self, most: usize) -> String {
         String::from_utf8_lossy(&self.0[..most.min(self.0.len())]).into_owned()
@@ -180,31 +187,31 @@ impl Call {
 
     /// The task that the path names.
     pub(super) fn task(&self) -> Result<TaskId, Problem> {
-        self.named("id", "there is no such task: the path names it by its UUID")
+        task_in(&self.request)
     }
 
     /// The execution that the path names.
     pub(super) fn execution(&self) -> Result<ExecutionId, Problem> {
-        self.named("id", "there is no such execution: the path names it by its UUID")
+        execution_in(&self.request)
     }
 
     /// The run that the path names, by the execution that began it.
     pub(super) fn run(&self) -> Result<ExecutionId, Problem> {
-        self.named("id", "there is no such run: the path names it by the UUID of the execution that began it")
+        parsed_in(
+            &self.request,
+            "id",
+            "there is no such run: the path names it by the UUID of the execution that began it",
+        )
     }
 
     /// The node that the path names.
     pub(super) fn node(&self) -> Result<u64, Problem> {
-        self.named("id", "there is no such node: the path names it by its number")
+        parsed_in(&self.request, "id", "there is no such node: the path names it by its number")
     }
 
     /// The backfill that the path names.
     pub(super) fn backfill(&self) -> Result<CommandId, Problem> {
-        self.named("backfill", "there is no such backfill: the path names it by its UUID")
-    }
-
-    fn named<T: FromStr>(&self, name: &str, otherwise: &str) -> Result<T, Problem> {
-        self.segment(name).parse().map_err(|_| Problem::not_found(otherwise))
+        parsed_in(&self.request, "backfill", "there is no such backfill: the path names it by its UUID")
     }
 
     /// What stands in the path where its pattern has this name.
@@ -214,13 +221,12 @@ impl Call {
 
     /// As [`Call::segment`], for names that may hold what a path cannot: `/`, `+` and `%` are still as they were written.
     pub(super) fn text_segment(&self, name: &str) -> String {
-        let written = self.segment(name);
-        ["%2F", "%2f"]
-            .iter()
-            .fold(written.to_owned(), |text, slash| text.replace(slash, "/"))
-            .replace("%2B", "+")
-            .replace("%2b", "+")
-            .replace("%25", "%")
+        text_in(&self.request, name)
+    }
+
+    /// Checks that the caller's token is still valid.
+    pub(super) fn check_credential(&self) -> Result<(), TokenError> {
+        self.request.extensions().get::<Credential>().ok_or(TokenError::Missing)?.check()
     }
 
     /// The query parameters.

@@ -25,7 +25,7 @@ use super::dashboard::{OnceLink, OpenPages};
 use super::elsewhere::Elsewhere;
 use super::front::{CORRELATION_ID, Shared, front_door};
 use super::request::IDEMPOTENCY_KEY;
-use super::routes;
+use super::router;
 use crate::security::{Keys, TlsError};
 use crate::service::Service;
 use crate::telemetry::{Metrics, Spans};
@@ -187,7 +187,7 @@ pub fn serve(
         .disable_signals();
     let stopping = server.graceful_shutdown_signal();
     let server = server.listen("api", listener, move || {
-        let app = App::new().app_data(shared.clone()).configure(routes::configure);
+        let app = App::new().app_data(shared.clone()).configure(router::configure);
         let app = app.wrap(from_fn(front_door)).wrap(cors(&origins));
         let app = app.into_factory().map_err(|error: actix_web::Error| error.error_response());
         let stopping = stopping.clone();

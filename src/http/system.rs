@@ -23,14 +23,14 @@ pub(super) struct Health {
 }
 
 /// Says that this process answers.
-#[utoipa::path(get, path = "/healthz", operation_id = "get_health", tag = "system", security(()), responses((status = 200, description = "It does", body = Health)))]
+#[utoipa::path(get, path = "/healthz", operation_id = "get_health", tag = "system", responses((status = 200, description = "It does", body = Health)))]
 pub(super) async fn healthz() -> HttpResponse {
     HttpResponse::Ok().json(Health { status: "ok" })
 }
 
 /// Says whether this node can serve: a majority answers it, and it has its history.
 #[utoipa::path(
-    get, path = "/readyz", operation_id = "get_readiness", tag = "system", security(()),
+    get, path = "/readyz", operation_id = "get_readiness", tag = "system",
     responses(
         (status = 200, description = "It can", body = Health),
         (status = 503, description = "It cannot yet"),
@@ -48,7 +48,7 @@ pub(super) async fn metrics(_: Call, shared: web::Data<Shared>) -> HttpResponse 
 }
 
 /// Describes this API.
-#[utoipa::path(get, path = "/openapi.json", operation_id = "get_openapi", tag = "system", security(()), responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
+#[utoipa::path(get, path = "/openapi.json", operation_id = "get_openapi", tag = "system", responses((status = 200, description = "OpenAPI 3.1", body = serde_json::Value)))]
 pub(super) async fn openapi() -> Result<HttpResponse, actix_web::Error> {
     static DOCUMENT: OnceLock<String> = OnceLock::new();
     let document = DOCUMENT.get_or_init(served);
@@ -56,14 +56,14 @@ pub(super) async fn openapi() -> Result<HttpResponse, actix_web::Error> {
 }
 
 /// Tells the public key by which the cluster signs checkpoints of the event log, and tokens for the targets of tasks.
-#[utoipa::path(get, path = "/.well-known/jwks.json", operation_id = "get_key_set", tag = "system", security(()), responses((status = 200, description = "A JSON Web Key Set; without a key where the nodes share none", body = serde_json::Value)))]
+#[utoipa::path(get, path = "/.well-known/jwks.json", operation_id = "get_key_set", tag = "system", responses((status = 200, description = "A JSON Web Key Set; without a key where the nodes share none", body = serde_json::Value)))]
 pub(super) async fn key_set(shared: web::Data<Shared>) -> HttpResponse {
     let key = shared.admission.cluster_key();
     HttpResponse::Ok().json(key.map_or_else(|| json!({ "keys": [] }), |key| key.key_set()))
 }
 
 /// The dashboard: what goes on now for who is signed in, and the sign-in page for others.
-#[utoipa::path(get, path = "/", operation_id = "get_sign_in_page", tag = "system", security(()), responses((status = 200, description = "A page for people", body = String, content_type = "text/html")))]
+#[utoipa::path(get, path = "/", operation_id = "get_sign_in_page", tag = "system", responses((status = 200, description = "A page for people", body = String, content_type = "text/html")))]
 pub(super) async fn home(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse {
     dashboard::home(request, shared).await
 }

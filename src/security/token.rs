@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use escapement_domain::security::KeyLimits;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -214,6 +214,9 @@ impl ReceivedClaims {
 }
 
 impl Keys {
+    /// How long after its `exp` a token is still accepted.
+    pub(crate) const LEEWAY: Span = Span(LEEWAY_SECONDS.unsigned_abs() * 1_000);
+
     /// Checks a token and says who asks.
     ///
     /// # Errors

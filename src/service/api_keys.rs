@@ -14,7 +14,7 @@ use super::Service;
 use super::caller::{Caller, Consistency};
 use super::failure::ServiceError;
 use super::secrets;
-use super::validation::api_key_name;
+use super::validation::{Fault, api_key_name};
 use crate::security::{ApiKeyText, CustomRoles, Permission, Principal, Role, TokenError};
 
 /// The version of the formats since which keys can be limited.
@@ -78,6 +78,11 @@ impl Service {
         wanted: &WantedApiKey,
     ) -> Result<(ApiKeyView, ApiKeyText), ServiceError> {
         caller.may(Permission::ManageTokens)?;
+        // The new key would not inherit the limits.
+        if caller.principal.limits.is_some() {
+            let detail = "a limited API key cannot create API keys".into();
+            return Err(ServiceError::Invalid { faults: vec![Fault { pointer: String::new(), detail }] });
+        }
         // Nobody gives away what they do not have.
         let given = |permission: &&Permission| wanted.roles.iter().any(|role| role.has(**permission));
         Permission::ALL.iter().filter(given).try_for_each(|permission| caller.may(*permission))?;

@@ -44,6 +44,7 @@ pub enum Followed {
 /// A follower. Dropping it is the end of it.
 pub struct Following {
     service: Service,
+    caller: Caller,
     tenant: TenantId,
     row: Arc<ExecutionRow>,
     /// Only this attempt.
@@ -73,9 +74,10 @@ impl Service {
     ) -> Result<Following, ServiceError> {
         let row = self.execution(caller, id).await?;
         let is_withheld = self.is_output_withheld(caller, &row).await?;
-        let (service, tenant) = (self.clone(), row.tenant);
+        let (service, caller, tenant) = (self.clone(), caller.clone(), row.tenant);
         Ok(Following {
             service,
+            caller,
             tenant,
             row,
             only,
@@ -96,6 +98,7 @@ impl Following {
     pub async fn next(&mut self) -> Result<Option<Followed>, ServiceError> {
         let mut quiet = Box::pin(tokio::time::sleep(KEEP_ALIVE));
         while !self.over {
+            self.check_reach()?;
             let lines = self.read().await?;
             if !lines.is_empty() {
                 return Ok(Some(Followed::Lines(lines)));
@@ -112,6 +115,14 @@ impl Following {
             self.look()?;
         }
         Ok(None)
+    }
+
+    /// A task can lose the labels of a limited key while it is followed. A deleted one is followed to its end.
+    fn check_reach(&self) -> Result<(), ServiceError> {
+        match self.service.find_task(self.caller.tenant(), self.row.task) {
+            Some(task) if !self.caller.reaches(&task) => Err(ServiceError::NoSuchExecution),
+            _ => Ok(()),
+        }
     }
 
     fn wanted(&self) -> impl DoubleEndedIterator<Item = &AttemptRow> {

@@ -23,6 +23,9 @@ use super::failure::ServiceError;
 use super::history::{ExecutionRow, HistoryError};
 use crate::security::Permission;
 
+/// How often a waiting lease request checks that its caller is still authorized.
+const AUTHORIZATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// What a worker asks of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
@@ -83,6 +86,19 @@ impl Service {
         caller: &Caller,
         request: &LeaseRequest,
     ) -> Result<Vec<LeasedExecution>, ServiceError> {
+        self.lease_while(caller, request, || true).await
+    }
+
+    /// As [`Service::lease`], but stops waiting and leases nothing once `is_authorized` returns false.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn lease_while(
+        &self,
+        caller: &Caller,
+        request: &LeaseRequest,
+        is_authorized: impl Fn() -> bool,
+    ) -> Result<Vec<LeasedExecution>, ServiceError> {
         caller.may(Permission::Work)?;
         // What it leased could not be told here.
         if !self.parts.read_models.complete() {
@@ -122,11 +138,24 @@ impl Service {
             let Some(mut ticket) = ticket.filter(|_| !left.is_zero()) else { return Ok(Vec::new()) };
             let mut leadership = self.parts.log.leadership();
             let log_ended = async move { while leadership.changed().await.is_ok() {} };
+            let unauthorized = async {
+                loop {
+                    tokio::time::sleep(AUTHORIZATION_CHECK_INTERVAL).await;
+                    if !is_authorized() {
+                        break;
+                    }
+                }
+            };
             tokio::select! {
                 () = ticket.woken() => woken_by = Some(ticket),
+                () = unauthorized => return Ok(Vec::new()),
                 () = tokio::time::sleep(left) => return Ok(Vec::new()),
                 // This node stops; another one answers.
                 () = log_ended => return Ok(Vec::new()),
+            }
+            // Dropping the ticket unserved wakes the next worker in line.
+            if !is_authorized() {
+                return Ok(Vec::new());
             }
         }
     }

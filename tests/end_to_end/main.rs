@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "these tests are outside of every node")]
 
+mod access;
 mod activities;
 mod alerts;
 mod audit;

@@ -47,7 +47,7 @@ const RIGHTS: &[Right] = &[
     ("GET", "/api/scheduled-tasks/upcoming", "viewer", 200, ""),
     ("GET", "/api/scheduled-tasks/by-name/{name}", "viewer", 404, ""),
     ("PUT", "/api/scheduled-tasks/by-name/{name}", "editor", 422, TASK),
-    ("DELETE", "/api/scheduled-tasks/by-name/{name}", "viewer", 404, ""),
+    ("DELETE", "/api/scheduled-tasks/by-name/{name}", "admin", 404, ""),
     ("POST", "/api/scheduled-tasks/by-name/{name}/plan", "editor", 422, TASK),
     ("GET", "/api/scheduled-tasks/{id}", "viewer", 404, ""),
     ("PUT", "/api/scheduled-tasks/{id}", "admin", 404, TASK),
@@ -167,6 +167,8 @@ fn too_low((_, pattern, least, ..): &Right) -> Option<&'static str> {
     match *least {
         // An editor may try its own again, and is refused for each that is another's.
         "operator" if *pattern == "/api/dead-letters/retry" => Some("viewer"),
+        // An editor may delete its own, and no task has this name.
+        "admin" if pattern.contains("/by-name/") => Some("viewer"),
         // Whoever manages the cluster has no say in a tenant by that alone.
         "viewer" => Some("cluster-admin"),
         "editor" => Some("viewer"),

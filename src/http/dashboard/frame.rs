@@ -8,7 +8,7 @@ use actix_web::dev::Payload;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap,
-    LOCATION, REFERRER_POLICY, VARY, X_FRAME_OPTIONS,
+    LOCATION, REFERRER_POLICY, RETRY_AFTER, VARY, X_FRAME_OPTIONS,
 };
 use actix_web::web::Bytes;
 use actix_web::{FromRequest, HttpRequest, HttpResponse, HttpResponseBuilder, ResponseError};
@@ -169,10 +169,7 @@ impl ResponseError for Unshown {
     fn error_response(&self) -> HttpResponse {
         match self {
             Self::SignInFirst => see("/"),
-            Self::Problem(problem) => {
-                let page = ProblemPage { detail: problem.detail() };
-                answer(problem.status, "", &page, &HeaderMap::new())
-            }
+            Self::Problem(problem) => show_problem(problem, &ProblemPage { detail: problem.detail() }),
         }
     }
 }
@@ -187,6 +184,23 @@ impl From<ServiceError> for Unshown {
     fn from(error: ServiceError) -> Self {
         Self::Problem(error.into())
     }
+}
+
+/// The response to a request for a page that is refused before its handler.
+pub(in crate::http) fn refusal(problem: Problem) -> actix_web::Error {
+    match problem.status {
+        StatusCode::UNAUTHORIZED => Unshown::SignInFirst.into(),
+        _ => Unshown::Problem(problem).into(),
+    }
+}
+
+/// Shows a page with the status and the `Retry-After` of a problem.
+pub(super) fn show_problem(problem: &Problem, page: &impl Template) -> HttpResponse {
+    let mut response = answer(problem.status, "", page, &HeaderMap::new());
+    if let Some(seconds) = problem.retry_after {
+        response.headers_mut().insert(RETRY_AFTER, seconds.into());
+    }
+    response
 }
 
 /// A text as a part of an address.

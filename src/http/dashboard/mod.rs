@@ -34,125 +34,93 @@ mod why;
 mod words;
 mod zone;
 
+use actix_web::http::Method;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use actix_web::web::{ServiceConfig, get, post, resource};
 use actix_web::{HttpRequest, HttpResponse, web};
 
+use super::access::{Access, Requirement, session};
+use super::router::{Address, BODY_BYTES_MAX, Entry};
+use crate::security::Permission::{
+    Audit, AuditAllTenants, ChangeTasks, CreateTasks, ManageCluster, ManageNotifications, ManageQueues,
+    OperateTasks, Read,
+};
+
+pub(super) use frame::refusal;
 pub(super) use live::OpenPages;
 pub use session::OnceLink;
-pub(super) use session::{home, token_in};
+pub(super) use session::{home, sign_in_refusal, token_in};
 
-/// The patterns of the pages, for the labels of metrics. `/` is the API's, too.
-pub(super) const PAGES: [&str; 41] = [
-    "/assets/{name}",
-    "/sign-in",
-    "/sign-in/provider",
-    "/sign-in/callback",
-    "/sign-out",
-    "/live",
-    "/zone",
-    "/tasks",
-    "/tasks/new",
-    "/tasks/csv",
-    "/tasks/{id}",
-    "/tasks/{id}/edit",
-    "/tasks/{id}/history",
-    "/tasks/{id}/run",
-    "/tasks/{id}/pause",
-    "/tasks/{id}/resume",
-    "/runs/csv",
-    "/runs/{id}",
-    "/runs/{id}/retry",
-    "/runs/{id}/cancel",
-    "/timeline",
-    "/timeline/week/csv",
-    "/report",
-    "/report/csv",
-    "/limits",
-    "/limits/csv",
-    "/limits/queue/{name}/{change}",
-    "/limits/breaker/{name}/{change}",
-    "/audit",
-    "/audit/csv",
-    "/notifications",
-    "/notifications/csv",
-    "/notifications/{name}/test",
-    "/notifications/{name}/{id}/acknowledge",
-    "/alerts",
-    "/alerts/csv",
-    "/acknowledge/{key}",
-    "/cluster",
-    "/cluster/csv",
-    "/docs",
-    "/docs/{name}",
+/// The entry of a page.
+macro_rules! page {
+    ($method:ident $pattern:literal, $handler:path, $access:expr) => {
+        Entry {
+            address: Address::Page(Method::$method, $pattern),
+            access: $access,
+            body_bytes_max: BODY_BYTES_MAX,
+            handler: |route| route.to($handler),
+        }
+    };
+}
+
+const AUDIT: Access = Access::Session(Requirement::Either(Audit, AuditAllTenants));
+const CLUSTER: Access = Access::Session(Requirement::Either(Read, ManageCluster));
+
+/// The dashboard's part of the [route table](super::routes). `/` is among the operations of the API.
+pub(super) static PAGES: &[Entry] = &[
+    page!(GET "/assets/{name}", asset, Access::PublicPage),
+    page!(GET "/sign-in", session::home, Access::OptionalSession),
+    page!(POST "/sign-in", session::sign_in, Access::PublicPage),
+    #[cfg(feature = "oidc")]
+    page!(GET "/sign-in/provider", provider_sign_in::begin, Access::PublicPage),
+    #[cfg(feature = "oidc")]
+    page!(GET "/sign-in/callback", provider_sign_in::finish, Access::PublicPage),
+    page!(POST "/sign-out", session::sign_out, Access::PublicPage),
+    page!(GET "/live", live::live, session(Read)),
+    page!(POST "/zone", zone::keep, Access::Session(Requirement::Nothing)),
+    page!(GET "/tasks", tasks::list, session(Read)),
+    page!(GET "/tasks/new", task_form::new, session(CreateTasks)),
+    page!(POST "/tasks/new", task_form::create, session(CreateTasks)),
+    page!(GET "/tasks/csv", tasks::csv, session(Read)),
+    page!(GET "/tasks/{id}", tasks::show, session(Read)),
+    page!(GET "/tasks/{id}/edit", task_form::edit, session(ChangeTasks)),
+    page!(POST "/tasks/{id}/edit", task_form::save, session(ChangeTasks)),
+    page!(GET "/tasks/{id}/history", task_history::show, session(Read)),
+    page!(POST "/tasks/{id}/run", tasks::run, session(OperateTasks)),
+    page!(POST "/tasks/{id}/pause", tasks::pause, session(OperateTasks)),
+    page!(POST "/tasks/{id}/resume", tasks::resume, session(OperateTasks)),
+    page!(GET "/runs/csv", runs::csv, session(Read)),
+    page!(GET "/runs/{id}", runs::show, session(Read)),
+    page!(POST "/runs/{id}/retry", runs::retry, session(OperateTasks)),
+    page!(POST "/runs/{id}/cancel", runs::cancel, session(OperateTasks)),
+    page!(GET "/timeline", time_line::show, session(Read)),
+    page!(GET "/timeline/week/csv", week::csv, session(Read)),
+    page!(GET "/report", report::show, session(Read)),
+    page!(GET "/report/csv", report::csv, session(Read)),
+    page!(GET "/limits", limits::show, session(Read)),
+    page!(GET "/limits/csv", limits::csv, session(Read)),
+    page!(POST "/limits/queue/{name}/{change}", limits::change_queue, session(ManageQueues)),
+    page!(POST "/limits/breaker/{name}/{change}", limits::change_breaker, session(ManageQueues)),
+    page!(GET "/audit", audit::show, AUDIT),
+    page!(GET "/audit/csv", audit::csv, AUDIT),
+    page!(GET "/alerts", alerts::show, session(Read)),
+    page!(GET "/alerts/csv", alerts::csv, session(Read)),
+    page!(GET "/notifications", notifications::show, session(Read)),
+    page!(GET "/notifications/csv", notifications::csv, session(Read)),
+    page!(POST "/notifications/{name}/test", notifications::test, session(ManageNotifications)),
+    page!(POST "/notifications/{name}/{id}/acknowledge", notifications::acknowledge, session(OperateTasks)),
+    page!(GET "/acknowledge/{key}", acknowledge::show, Access::PublicPage),
+    page!(POST "/acknowledge/{key}", acknowledge::send, Access::PublicPage),
+    page!(GET "/cluster", cluster::show, CLUSTER),
+    page!(GET "/cluster/csv", cluster::csv, CLUSTER),
+    page!(GET "/docs", api_viewer::open, Access::PublicPage),
+    page!(GET "/docs/{name}", api_viewer::file, Access::PublicPage),
 ];
+
 /// What pages load, with its type.
 const ASSETS: [(&str, &str, &str); 2] = [
     ("style.css", "text/css; charset=utf-8", include_str!("templates/style.css")),
     ("dashboard.js", "text/javascript; charset=utf-8", include_str!("templates/dashboard.js")),
 ];
-
-/// Whether a path is that of a page, or of what pages load or send.
-pub(super) fn is_page(path: &str) -> bool {
-    let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-    first != "api" && PAGES.iter().any(|page| page[1..].split('/').next() == Some(first))
-}
-
-/// Sets the pages up.
-pub(super) fn configure(config: &mut ServiceConfig) {
-    #[cfg(feature = "oidc")]
-    config
-        .service(resource("/sign-in/provider").route(get().to(provider_sign_in::begin)))
-        .service(resource("/sign-in/callback").route(get().to(provider_sign_in::finish)));
-    config
-        .service(resource("/assets/{name}").route(get().to(asset)))
-        .service(resource("/sign-in").route(get().to(session::home)).route(post().to(session::sign_in)))
-        .service(resource("/sign-out").route(post().to(session::sign_out)))
-        .service(resource("/live").route(get().to(live::live)))
-        .service(resource("/zone").route(post().to(zone::keep)))
-        .service(resource("/tasks").route(get().to(tasks::list)))
-        .service(resource("/tasks/new").route(get().to(task_form::new)).route(post().to(task_form::create)))
-        .service(resource("/tasks/csv").route(get().to(tasks::csv)))
-        .service(resource("/tasks/{id}").route(get().to(tasks::show)))
-        .service(
-            resource("/tasks/{id}/edit").route(get().to(task_form::edit)).route(post().to(task_form::save)),
-        )
-        .service(resource("/tasks/{id}/history").route(get().to(task_history::show)))
-        .service(resource("/tasks/{id}/run").route(post().to(tasks::run)))
-        .service(resource("/tasks/{id}/pause").route(post().to(tasks::pause)))
-        .service(resource("/tasks/{id}/resume").route(post().to(tasks::resume)))
-        .service(resource("/runs/csv").route(get().to(runs::csv)))
-        .service(resource("/runs/{id}").route(get().to(runs::show)))
-        .service(resource("/runs/{id}/retry").route(post().to(runs::retry)))
-        .service(resource("/runs/{id}/cancel").route(post().to(runs::cancel)))
-        .service(resource("/timeline").route(get().to(time_line::show)))
-        .service(resource("/timeline/week/csv").route(get().to(week::csv)))
-        .service(resource("/report").route(get().to(report::show)))
-        .service(resource("/report/csv").route(get().to(report::csv)))
-        .service(resource("/limits").route(get().to(limits::show)))
-        .service(resource("/limits/csv").route(get().to(limits::csv)))
-        .service(resource("/limits/queue/{name}/{change}").route(post().to(limits::change_queue)))
-        .service(resource("/limits/breaker/{name}/{change}").route(post().to(limits::change_breaker)))
-        .service(resource("/audit").route(get().to(audit::show)))
-        .service(resource("/audit/csv").route(get().to(audit::csv)))
-        .service(resource("/alerts").route(get().to(alerts::show)))
-        .service(resource("/alerts/csv").route(get().to(alerts::csv)))
-        .service(resource("/notifications").route(get().to(notifications::show)))
-        .service(resource("/notifications/csv").route(get().to(notifications::csv)))
-        .service(resource("/notifications/{name}/test").route(post().to(notifications::test)))
-        .service(
-            resource("/notifications/{name}/{id}/acknowledge").route(post().to(notifications::acknowledge)),
-        )
-        .service(
-            resource("/acknowledge/{key}")
-                .route(get().to(acknowledge::show))
-                .route(post().to(acknowledge::send)),
-        )
-        .service(resource("/cluster").route(get().to(cluster::show)))
-        .service(resource("/cluster/csv").route(get().to(cluster::csv)))
-        .service(resource("/docs").route(get().to(api_viewer::open)))
-        .service(resource("/docs/{name}").route(get().to(api_viewer::file)));
-}
 
 async fn asset(request: HttpRequest, name: web::Path<String>) -> HttpResponse {
     let found = ASSETS.iter().find(|(known, ..)| *known == name.as_str());

@@ -1,5 +1,6 @@
 //! Who is signed in: a token in a cookie that no script can read, and that no other site has sent.
 
+use actix_web::error::InternalError;
 use actix_web::http::header::{COOKIE as COOKIES, HeaderMap, HeaderValue, SET_COOKIE};
 use actix_web::web::{Data, Form, Query};
 use actix_web::{FromRequest as _, HttpRequest, HttpResponse, ResponseError as _};
@@ -7,9 +8,10 @@ use askama::Template;
 use escapement_domain::activity::SignIn;
 use serde::Deserialize;
 
-use super::frame::{Visitor, see, show};
+use super::frame::{Visitor, see, show, show_problem};
 use super::now;
 use crate::http::front::Shared;
+use crate::http::problem::Problem;
 
 /// The cookie's name.
 const COOKIE: &str = "escapement";
@@ -73,6 +75,13 @@ fn with_token(shared: &Shared, token: &str) -> HttpResponse {
 /// The way in, with what went wrong on it, if something did.
 pub(super) fn sign_in_page(shared: &Shared, problem: &str) -> HttpResponse {
     show(&SignInPage { problem, provider: shared.provider_name() })
+}
+
+/// The sign-in form, with the status of a problem.
+pub(in crate::http) fn sign_in_refusal(shared: &Shared, problem: Problem) -> actix_web::Error {
+    let page =
+        show_problem(&problem, &SignInPage { problem: problem.detail(), provider: shared.provider_name() });
+    InternalError::from_response(problem, page).into()
 }
 
 /// The first page: what goes on now for who is signed in, and the way in for others.

@@ -83,3 +83,34 @@ async fn a_bulk_is_a_list_of_bounded_length() {
     let many = vec![json!(null); 10_001];
     api.post("/api/scheduled-tasks/bulk", &json!(many)).await.problem(422, "invalid");
 }
+
+#[actix_web::test]
+async fn validation_errors_are_capped_and_each_invalid_item_keeps_one() {
+    let api = Api::start();
+    let unknown: serde_json::Map<_, _> = (0..100).map(|field| (format!("x{field}"), json!(1))).collect();
+    let tasks = json!(vec![with(manual("wrong"), unknown.into()); 12]);
+    let result = api.post("/api/scheduled-tasks/bulk", &tasks).await.expect(200);
+    let counts: Vec<usize> =
+        items(&result).iter().map(|item| item["errors"].as_array().map_or(0, Vec::len)).collect();
+    assert_eq!(counts[9..], [100, 1, 1]);
+}
+
+#[actix_web::test]
+async fn the_size_of_a_batch_is_checked_in_every_form_of_its_body() {
+    let api = Api::start();
+    let list = |count: usize| format!("[{}]", vec!["0"; count].join(","));
+    let fields: Vec<String> = (0..101).map(|field| format!("\"x{field}\":0")).collect();
+    for (call, body, detail) in [
+        // The duplicate key shows that the parser is not reached.
+        ("bulk", format!("\u{feff}{{\"items\":{},\"items\":0}}", list(10_001)), "these are 10001"),
+        ("apply", format!(r#"{{"tasks":{0},"delete":{0},"tasks":0}}"#, list(5_001)), "tasks in one request"),
+        ("bulk", format!("{{{}}}", fields.join(",")), "has 101 fields"),
+        ("apply", format!(r#"{{"tasks":"{}"}}"#, "x".repeat(1 << 20)), "an item has"),
+    ] {
+        let path = format!("/api/scheduled-tasks/{call}");
+        let refused = api.ask(Ask::of(Method::POST, &path).bytes(body.into_bytes())).await;
+        assert!(refused.status == 422 && refused.text.contains(detail), "{}", refused.text);
+    }
+    let largest = Ask::of(Method::POST, "/api/scheduled-tasks/bulk").bytes(list(10_000).into_bytes());
+    assert_eq!(api.ask(largest).await.expect(200)["failed"], 10_000);
+}

@@ -1,6 +1,9 @@
 //! Questions about history, put to a node that does not have it yet.
 
+use std::time::Duration;
+
 use actix_web::http::Method;
+use actix_web::test::{TestRequest, call_service, read_body};
 use escapement_domain::command::Programs;
 use serde_json::{Value, json};
 
@@ -92,5 +95,36 @@ async fn without_another_node_the_problem_says_what_to_do_and_state_is_told_all_
     let sent_on = Ask::of(Method::GET, &path).header("Escapement-Sent-On", "1");
     pair.returned.ask(sent_on).await.problem(503, "history_incomplete");
     assert_eq!(items(&pair.returned.get("/api/scheduled-tasks/").await.expect(200)).len(), 1);
+    pair.server.stop().await;
+}
+
+#[actix_web::test]
+async fn a_request_is_forwarded_to_its_route_however_its_target_was_spelt() {
+    let (pair, run) = Pair::with_a_run().await;
+    pair.introduce();
+    let id = text(&run, "id");
+    // HTTP/2 requests have an absolute target.
+    for target in [format!("http://node.example/api/executions/{id}"), format!("/api/v1/%65xecutions/{id}/")]
+    {
+        assert_eq!(pair.returned.get(&target).await.expect(200)["id"], json!(id), "{target}");
+    }
+    pair.server.stop().await;
+}
+
+#[actix_web::test]
+async fn a_forwarded_stream_closes_although_the_other_node_keeps_it_open() {
+    let (pair, _) = Pair::with_a_run().await;
+    pair.introduce();
+    let token = pair.returned.token("vera", "acme", &[crate::security::Role::Viewer]);
+    let request = TestRequest::with_uri("/api/events/stream?after=0");
+    let request = request.insert_header(("Authorization", format!("Bearer {token}"))).to_request();
+    let response = call_service(&pair.returned.app().await, request).await;
+    assert_eq!(response.status(), 200);
+    pair.returned.node.advance(3_600_000);
+    let events =
+        tokio::time::timeout(Duration::from_secs(5), read_body(response)).await.expect("closed in time");
+    assert!(events.starts_with(b"id: "), "{events:?}");
+    // A graceful stop would wait for the other node's stream, which only notices the close at its next write.
+    pair.whole.node.advance(3_600_000);
     pair.server.stop().await;
 }

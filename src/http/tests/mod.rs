@@ -7,36 +7,43 @@ mod dashboard;
 mod door;
 mod elsewhere;
 mod executions;
+mod expected_access;
 mod explain;
 mod fires;
 mod forecast;
 mod gates;
 mod leasing;
+mod matrix;
 mod notifications;
 mod occurrences;
 mod openapi;
 mod pings;
 mod publications;
+mod revocation;
 mod runs;
 mod security;
 mod server;
 mod statistics;
 mod tasks;
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
+use actix_web::dev::{Service, ServiceResponse};
 use actix_web::http::Method;
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
 use actix_web::middleware::from_fn;
-use actix_web::{App, test, web};
+use actix_web::{test, web};
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::Request;
 use serde_json::{Value, json};
 
 use super::admission::Admission;
 use super::dashboard::OpenPages;
 use super::elsewhere::Elsewhere;
 use super::front::{Shared, front_door};
-use super::routes;
-use crate::security::{Keys, Role};
+use super::router;
+use crate::security::{CustomRole, CustomRoles, Keys, Permission, Role, Trusted};
 use crate::service::testing::TestNode;
 use crate::telemetry::{Metrics, Spans};
 
@@ -48,6 +55,14 @@ pub(super) struct Api {
     keys: Keys,
     shared: web::Data<Shared>,
 }
+
+/// The router with its middleware.
+pub(super) trait App:
+    Service<actix_http::Request, Response = ServiceResponse, Error = actix_web::Error>
+{
+}
+
+impl<S: Service<actix_http::Request, Response = ServiceResponse, Error = actix_web::Error>> App for S {}
 
 /// One request.
 #[derive(Clone)]
@@ -67,13 +82,29 @@ pub(super) struct Reply {
 
 impl Api {
     pub(super) fn start() -> Self {
+        Self::assemble(Keys::from_bytes(SECRET).expect("a key"), None)
+    }
+
+    /// A node in the newest format, with a custom role for each permission that is named after it.
+    pub(super) fn start_with(requests_per_second: Option<NonZeroU32>) -> Self {
+        let role = |permission: &Permission| {
+            Role::Custom(CustomRole { name: permission.name().into(), permissions: vec![*permission] }.into())
+        };
+        let trusted =
+            Trusted { roles: CustomRoles(Permission::ALL.iter().map(role).collect()), ..Trusted::default() };
+        let api =
+            Self::assemble(Keys::from_bytes(SECRET).expect("a key").trusting(trusted), requests_per_second);
+        assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
+        api
+    }
+
+    fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>) -> Self {
         let node = TestNode::start();
-        let keys = Keys::from_bytes(SECRET).expect("a key");
         let shared = Shared {
             spans: Spans::default(),
             open_pages: OpenPages::default(),
             service: node.service.clone(),
-            admission: Admission::new(&node.service, keys.clone(), None, None),
+            admission: Admission::new(&node.service, keys.clone(), requests_per_second, None),
             metrics: Metrics::new(1),
             elsewhere: Elsewhere::new(None).expect("a client"),
             over_tls: false,
@@ -89,12 +120,32 @@ impl Api {
         self.keys.mint(subject, tenant, roles, life, self.node.service.now()).expect("minted")
     }
 
-    /// Sends a request as it is.
-    pub(super) async fn send(&self, ask: Ask<'_>) -> Reply {
+    /// Creates an API key with the role `admin`, unless `fields` say otherwise, and returns its text.
+    pub(super) async fn key(&self, name: &str, fields: Value) -> String {
+        let wanted = with(json!({ "name": name, "roles": ["admin"] }), fields);
+        text(&self.post("/api/api-keys", &wanted).await.expect(201), "token")
+    }
+
+    pub(super) async fn revoke_key(&self, name: &str) {
+        self.ask(Ask::of(Method::DELETE, &format!("/api/api-keys/{name}"))).await.expect(204);
+    }
+
+    pub(super) async fn revoke_token(&self, token: &str) {
+        let (_, id) = self.keys.verify_named(token, self.node.service.now()).expect("a valid token");
+        self.post("/api/revoked-tokens", &json!({ "jti": id })).await.expect(204);
+    }
+
+    /// The app, for tests that send many requests or keep them open.
+    pub(super) async fn app(&self) -> impl App + use<> {
         // An actor that was never polled cannot be dropped.
         tokio::task::yield_now().await;
-        let app = App::new().app_data(self.shared.clone()).configure(routes::configure);
-        let app = test::init_service(app.wrap(from_fn(front_door))).await;
+        let app = actix_web::App::new().app_data(self.shared.clone()).configure(router::configure);
+        test::init_service(app.wrap(from_fn(front_door))).await
+    }
+
+    /// Sends a request as it is.
+    pub(super) async fn send(&self, ask: Ask<'_>) -> Reply {
+        let app = self.app().await;
         let mut request = test::TestRequest::with_uri(ask.path).method(ask.method);
         for (name, value) in &ask.headers {
             request = request.append_header((*name, value.as_str()));

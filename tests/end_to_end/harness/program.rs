@@ -93,7 +93,8 @@ pub(crate) fn watch(api: &Api, arguments: &[&str], mut show: impl FnMut(&str)) {
     assert!(child.wait().expect("waits").success(), "{arguments:?}");
 }
 
-fn command_to(api: &Api, arguments: &[&str]) -> Command {
+/// A command of the program against a node.
+pub(crate) fn command_to(api: &Api, arguments: &[&str]) -> Command {
     let mut command = command(arguments);
     command.env("ESCAPEMENT_ADDRESS", format!("http://{}", api.address));
     if let Some(token) = &api.token {

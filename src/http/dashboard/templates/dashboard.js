@@ -69,6 +69,15 @@ async function lookAround() {
   setTimeout(lookAround, 4000);
 }
 
+// The node redirects to the sign-in page once the session's token is revoked or has expired.
+async function isSignedOut() {
+  try {
+    return (await fetch("/live", { method: "HEAD", redirect: "manual", signal: AbortSignal.timeout(2000) })).type === "opaqueredirect";
+  } catch {
+    return false;
+  }
+}
+
 function listen() {
   const stream = new EventSource("/live");
   stream.onopen = () => {
@@ -77,7 +86,7 @@ function listen() {
     renew();
   };
   stream.onmessage = renew;
-  stream.onerror = () => {
+  stream.onerror = async () => {
     if (!lostAt) {
       lostAt = clock();
       say(`Not connected since ${lostAt}, trying again`);
@@ -85,7 +94,13 @@ function listen() {
       setTimeout(lookAround, 4000);
     }
     // Browsers try again after a lost connection, and not after a refusal.
-    if (stream.readyState === EventSource.CLOSED) setTimeout(listen, 4000);
+    const retry = stream.readyState === EventSource.CLOSED ? setTimeout(listen, 4000) : undefined;
+    if (await isSignedOut()) {
+      clearTimeout(retry);
+      stream.close();
+      lostAt = "";
+      say(`Signed out at ${clock()}: `, Object.assign(document.createElement("a"), { href: "/", textContent: "sign in again" }));
+    }
   };
 }
 

@@ -1,0 +1,170 @@
+//! The access that each route must have, written from the manual and not from the route table.
+//!
+//! Operations are named by `operationId`, pages by `METHOD:pattern`. A route that is missing here fails the matrix.
+
+/// The credential that a route reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reads {
+    Nothing,
+    Bearer,
+    Cookie,
+}
+
+/// What a key needs that is limited to labels or queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Needs {
+    /// No such key is admitted.
+    NoReach,
+    /// No limited key is admitted, not even one that names the call.
+    NoLimits,
+    AnyLabel,
+    LabelOfTask,
+    LabelOfExecution,
+    AnyQueue,
+    QueueInPath,
+    QueueOfExecution,
+}
+
+use Needs::{
+    AnyLabel, AnyQueue, LabelOfExecution, LabelOfTask, NoLimits, NoReach, QueueInPath, QueueOfExecution,
+};
+use Reads::{Bearer, Cookie, Nothing};
+
+const CHANGE: &str = "tasks.change tasks.change-own";
+const OPERATE: &str = "tasks.operate tasks.operate-own";
+
+/// The credential, the permissions of which one is required, the limits, and the routes.
+pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
+    (
+        Nothing,
+        "",
+        NoReach,
+        "get_sign_in_page get_health get_readiness get_openapi get_key_set ping ping_by_reading ping_signal \
+         ping_signal_by_reading GET:/assets/{name} GET:/sign-in POST:/sign-in GET:/sign-in/provider \
+         GET:/sign-in/callback POST:/sign-out GET:/acknowledge/{key} POST:/acknowledge/{key} GET:/docs GET:/docs/{name}",
+    ),
+    (Bearer, "", NoReach, "get_metrics"),
+    (
+        Bearer,
+        "tasks.read",
+        NoReach,
+        "list_upcoming_fires statistics get_report list_calendars get_calendar list_notifications get_notification \
+         list_alerts get_alert test_alert list_pools get_pool list_limits get_limit list_breakers get_breaker \
+         count_executions get_run list_workers",
+    ),
+    (
+        Bearer,
+        "tasks.read",
+        AnyLabel,
+        "list_tasks get_task_by_name list_executions list_dead_letters stream_events",
+    ),
+    (
+        Bearer,
+        "tasks.read",
+        LabelOfTask,
+        "get_task list_next_fires explain_task list_task_events list_changed_occurrences list_backfills",
+    ),
+    (Bearer, "tasks.read", LabelOfExecution, "get_execution list_execution_logs"),
+    (Bearer, "tasks.read", AnyQueue, "list_queues"),
+    (Bearer, "tasks.read", QueueInPath, "get_queue"),
+    (Bearer, "tasks.read audit.read-all", NoReach, "forecast_load"),
+    (Bearer, "tasks.read cluster.manage", NoReach, "get_cluster_status list_quotas"),
+    (
+        Bearer,
+        "tasks.create",
+        AnyLabel,
+        "create_task create_tasks apply_tasks put_task_by_name plan_task_by_name",
+    ),
+    (Bearer, CHANGE, AnyLabel, "delete_task_by_name"),
+    (Bearer, CHANGE, LabelOfTask, "update_task delete_task"),
+    (Bearer, OPERATE, NoReach, "cancel_run retry_run acknowledge_problem"),
+    (Bearer, OPERATE, AnyLabel, "retry_dead_letters"),
+    (
+        Bearer,
+        OPERATE,
+        LabelOfTask,
+        "run_task pause_task resume_task change_occurrence backfill_task cancel_backfill get_ping_address",
+    ),
+    (Bearer, OPERATE, LabelOfExecution, "change_execution cancel_execution retry_execution"),
+    (Bearer, "queues.manage", NoReach, "put_breaker"),
+    (Bearer, "queues.manage", QueueInPath, "pause_queue resume_queue"),
+    (Bearer, "events.publish", NoReach, "publish_event"),
+    (Bearer, "queues.work", QueueInPath, "lease_executions"),
+    (Bearer, "queues.work", QueueOfExecution, "extend_lease report_progress complete_attempt"),
+    (Bearer, "audit.read", NoReach, "list_legal_holds"),
+    (
+        Bearer,
+        "audit.read audit.read-all",
+        NoReach,
+        "list_audit_events list_audit_chains make_audit_checkpoint read_audit_blocks audit_fires",
+    ),
+    (Bearer, "audit.read-all", NoReach, "read_audit_base"),
+    (Bearer, "secrets.manage", NoReach, "put_secret list_secrets delete_secret"),
+    (Bearer, "tokens.manage", NoLimits, "create_api_key"),
+    (
+        Bearer,
+        "tokens.manage",
+        NoReach,
+        "list_api_keys revoke_api_key revoke_token list_revoked_tokens disable_user list_disabled_users enable_user",
+    ),
+    (
+        Bearer,
+        "notifications.manage",
+        NoReach,
+        "put_notification delete_notification test_notification replay_notification put_alert delete_alert",
+    ),
+    (Bearer, "calendars.manage", NoReach, "put_calendar delete_calendar"),
+    (Bearer, "limits.manage", NoReach, "put_pool delete_pool put_limit delete_limit"),
+    (Bearer, "legal-holds.manage", NoReach, "place_legal_hold release_legal_hold"),
+    (
+        Bearer,
+        "cluster.manage",
+        NoReach,
+        "add_node promote_node drain_node undrain_node remove_node transfer_leadership reload_configuration \
+         create_backup put_quota delete_quota delete_tenant",
+    ),
+    (Cookie, "", NoLimits, "POST:/zone"),
+    (
+        Cookie,
+        "tasks.read",
+        NoLimits,
+        "GET:/live GET:/tasks GET:/tasks/csv GET:/tasks/{id} GET:/tasks/{id}/history GET:/runs/csv GET:/runs/{id} \
+         GET:/timeline GET:/timeline/week/csv GET:/report GET:/report/csv GET:/limits GET:/limits/csv GET:/alerts \
+         GET:/alerts/csv GET:/notifications GET:/notifications/csv",
+    ),
+    (Cookie, "tasks.read cluster.manage", NoLimits, "GET:/cluster GET:/cluster/csv"),
+    (Cookie, "tasks.create", NoLimits, "GET:/tasks/new POST:/tasks/new"),
+    (Cookie, CHANGE, NoLimits, "GET:/tasks/{id}/edit POST:/tasks/{id}/edit"),
+    (
+        Cookie,
+        OPERATE,
+        NoLimits,
+        "POST:/tasks/{id}/run POST:/tasks/{id}/pause POST:/tasks/{id}/resume POST:/runs/{id}/retry \
+         POST:/runs/{id}/cancel POST:/notifications/{name}/{id}/acknowledge",
+    ),
+    (
+        Cookie,
+        "queues.manage",
+        NoLimits,
+        "POST:/limits/queue/{name}/{change} POST:/limits/breaker/{name}/{change}",
+    ),
+    (Cookie, "audit.read audit.read-all", NoLimits, "GET:/audit GET:/audit/csv"),
+    (Cookie, "notifications.manage", NoLimits, "POST:/notifications/{name}/test"),
+];
+
+/// The permissions of a built-in role.
+pub(super) fn permissions_of(role: &str) -> Vec<&'static str> {
+    let (below, own) = match role {
+        "viewer" => (None, "tasks.read"),
+        "editor" => (Some("viewer"), "tasks.create tasks.change-own tasks.operate-own"),
+        "operator" => (Some("editor"), "tasks.operate queues.manage events.publish queues.work"),
+        "admin" => (
+            Some("operator"),
+            "tasks.change audit.read secrets.manage tokens.manage notifications.manage calendars.manage \
+             limits.manage legal-holds.manage",
+        ),
+        "cluster-admin" => (None, "cluster.manage audit.read-all"),
+        other => panic!("{other} is not a built-in role"),
+    };
+    below.into_iter().flat_map(permissions_of).chain(own.split(' ')).collect()
+}
