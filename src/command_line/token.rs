@@ -285,7 +285,9 @@ fn mint(
         })?;
     let keys = keys.trusting(trusted);
     let token = keys.mint(subject, tenant, roles, ttl.time, system::now()).map_err(|error| match error {
-        MintError::Name(_) | MintError::TimeToLive => Failure::Usage(error.to_string()),
+        MintError::Name(_) | MintError::ReservedSubject | MintError::TimeToLive => {
+            Failure::Usage(error.to_string())
+        }
         other => Failure::caused_by(&other),
     })?;
     match screen.output {

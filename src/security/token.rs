@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use escapement_domain::security::KeyLimits;
+use escapement_domain::security::{API_KEY_SUBJECT, KeyLimits};
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -119,6 +119,9 @@ pub enum TokenError {
     /// No such API key was made, or it was revoked.
     #[error("the API key is not known: it was revoked, or is not one of this cluster's")]
     UnknownApiKey,
+    /// Its subject is that of an API key, whose tasks and rights it would share.
+    #[error("the token's `sub` begins with `{API_KEY_SUBJECT}`, which is reserved for API keys")]
+    ReservedSubject,
 }
 
 /// Why a token cannot be made.
@@ -139,6 +142,9 @@ pub enum MintError {
     /// The key does not sign.
     #[error("the key does not sign")]
     Signing(#[source] jsonwebtoken::errors::Error),
+    /// The subject is that of an API key.
+    #[error("the subject must not begin with `{API_KEY_SUBJECT}`, which is reserved for API keys")]
+    ReservedSubject,
 }
 
 /// Takes the token out of an `Authorization` header.
@@ -193,6 +199,9 @@ impl ReceivedClaims {
             return Err(TokenError::Audience);
         }
         let subject = self.sub.filter(|subject| is_name(subject)).ok_or(TokenError::NoSubject)?;
+        if subject.starts_with(API_KEY_SUBJECT) {
+            return Err(TokenError::ReservedSubject);
+        }
         let tenant = self.tenant.filter(|tenant| is_name(tenant)).ok_or(TokenError::NoTenant)?;
         // Roles that this program does not know may mean something to others.
         let roles = self.roles.iter().filter_map(|role| trusted.roles.named(role).ok()).collect();
@@ -255,6 +264,9 @@ impl Keys {
     ) -> Result<String, MintError> {
         if !is_name(subject) {
             return Err(MintError::Name("subject"));
+        }
+        if subject.starts_with(API_KEY_SUBJECT) {
+            return Err(MintError::ReservedSubject);
         }
         if !is_name(tenant) {
             return Err(MintError::Name("tenant"));
@@ -353,6 +365,7 @@ mod tests {
         let check = |text: String, expected| assert_eq!(verify(&json(text)), Err(expected));
         check(r#"{"sub":"ada","tenant":"acme","roles":[]}"#.into(), TokenError::NoExpiry);
         check(format!(r#"{{"tenant":"acme","exp":{exp}}}"#), TokenError::NoSubject);
+        check(format!(r#"{{"sub":"key:ci","tenant":"acme","exp":{exp}}}"#), TokenError::ReservedSubject);
         check(format!(r#"{{"sub":"ada","exp":{exp}}}"#), TokenError::NoTenant);
         check(format!(r#"{{"sub":"ada","tenant":"","exp":{exp}}}"#), TokenError::NoTenant);
         check(format!(r#"{{"sub":"ada","tenant":7,"exp":{exp}}}"#), TokenError::Malformed);
