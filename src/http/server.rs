@@ -34,6 +34,9 @@ use crate::telemetry::{Metrics, Spans};
 const GRACE_SECONDS: u64 = 10;
 /// How long the head of a request may take to arrive.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the rest of a body is discarded after an early refusal. Closing at once would reset the connection, and a
+/// client that is still sending would not see the response.
+const LINGER: Duration = Duration::from_secs(2);
 /// How long an idle connection is kept.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// How long browsers remember what an origin may do.
@@ -198,6 +201,7 @@ pub fn serve(
             })
             .keep_alive(KEEP_ALIVE)
             .client_request_timeout(HEAD_TIMEOUT)
+            .client_disconnect_timeout(LINGER)
             .local_addr(address)
             .finish(map_config(app, |()| AppConfig::default()));
         let (tls, service) = (tls.clone(), spoken_to.clone());
@@ -210,7 +214,11 @@ pub fn serve(
         })
         .and_then(http)
     })?;
-    let server = server.run();
+    Ok(watch(server.run(), address))
+}
+
+/// Drives a server in the background.
+fn watch(server: Server, address: SocketAddr) -> ServerHandle {
     let (told, ended) = tokio::sync::watch::channel(false);
     let handle = server.handle();
     tokio::spawn(async move {
@@ -219,5 +227,5 @@ pub fn serve(
         }
         told.send_replace(true);
     });
-    Ok(ServerHandle { addresses: [address].into(), server: handle, ended })
+    ServerHandle { addresses: [address].into(), server: handle, ended }
 }

@@ -127,3 +127,22 @@ async fn a_body_that_never_arrives_is_given_up() {
     let status = taken.err().map(|error| error.as_response_error().status_code());
     assert_eq!(status, Some(StatusCode::REQUEST_TIMEOUT));
 }
+
+#[actix_web::test]
+async fn a_request_is_refused_before_its_body_and_the_client_can_finish_sending() {
+    let node = TestNode::start();
+    let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
+    let body = vec![b' '; 16 << 20];
+    let head = format!(
+        "POST /api/scheduled-tasks/bulk HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(server.addresses()[0]).await.expect("it listens");
+    stream.write_all(head.as_bytes()).await.expect("sent");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.expect("a response");
+    assert_eq!(&status, b"HTTP/1.1 401");
+    stream.write_all(&body).await.expect("the connection is not reset");
+    drop(stream);
+    server.stop().await;
+}

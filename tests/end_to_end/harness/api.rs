@@ -8,6 +8,8 @@ use serde_json::Value;
 
 /// How long one answer may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes of a body that are sent together with the head.
+const FIRST_WRITE_BYTES: usize = 4_096;
 
 /// A node's API, as somebody.
 #[derive(Clone, Debug)]
@@ -133,9 +135,11 @@ impl Api {
             head.push_str("Content-Type: application/json\r\n");
         }
         head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
-        stream.write_all(head.as_bytes())?;
+        // A node that refuses a request before its body has arrived closes the connection only seconds later.
+        let (first, rest) = body.as_bytes().split_at(body.len().min(FIRST_WRITE_BYTES));
+        stream.write_all(&[head.as_bytes(), first].concat())?;
         // A node that refuses a body may answer and close before all of it is sent.
-        let _ = stream.write_all(body.as_bytes());
+        let _ = stream.write_all(rest);
         let mut answer = Vec::new();
         if let Err(error) = stream.read_to_end(&mut answer)
             && answer.is_empty()
