@@ -32,18 +32,21 @@ impl<'a> Reference<'a> {
     }
 }
 
-/// What a text refers to, in its order, each with its place in the text.
+/// What a text refers to, in its order, each with its place in the text. Takes linear time.
 #[must_use]
 pub fn references(text: &str) -> Vec<(Range<usize>, Reference<'_>)> {
     let (mut found, mut from) = (Vec::new(), 0);
-    while let Some(begin) = text[from..].find("{{").map(|at| from + at) {
-        let rest = &text[begin + 2..];
-        from = begin + 1;
-        let Some((inside, _)) = rest.split_once("}}") else { break };
-        if let Some(reference) = Reference::read(inside.trim_matches(' ')) {
-            from = begin + 2 + inside.len() + 2;
-            found.push((begin..from, reference));
-        }
+    while let Some(first) = text[from..].find("{{").map(|at| from + at) {
+        let Some(close) = text[first..].find("}}").map(|at| first + at) else { break };
+        from = close + 2;
+        // Every `{{` before this `}}` shares it, so it is searched for, and the spaces before it are trimmed, only once.
+        let candidates = text[first..close].trim_end_matches(' ');
+        let reference = candidates.as_bytes().windows(2).enumerate().find_map(|(at, pair)| {
+            let inside =
+                matches!(pair, [b'{', b'{']).then(|| candidates[at + 2..].trim_start_matches(' '))?;
+            Some((first + at..from, Reference::read(inside)?))
+        });
+        found.extend(reference);
     }
     found
 }
