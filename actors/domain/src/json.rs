@@ -3,10 +3,14 @@
 //! Numbers stay the text that they were written as, so that nothing here computes with floats and nothing is rounded.
 //! Invariant: a value comes from a text, and [`Json`] displays as one that says the same, without white space.
 
+mod tokens;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::value::RawValue;
+
+pub use self::tokens::Tokens;
 
 /// How deep lists and objects may be nested.
 const DEPTH_MAX: usize = 128;
@@ -42,7 +46,8 @@ impl Json {
     /// Reads a text; `None` if it is not one JSON value, or is nested too deep.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::read(serde_json::from_str(text).ok()?, DEPTH_MAX)
+        let mut tokens = Tokens::new(serde_json::from_str::<&RawValue>(text).ok()?.get());
+        Self::read(tokens.next()?, &mut tokens, DEPTH_MAX)
     }
 
     /// What is absent.
@@ -51,25 +56,40 @@ impl Json {
         Self::Plain("null".into())
     }
 
-    fn read(raw: &RawValue, depth: usize) -> Option<Self> {
-        let text = raw.get();
-        Some(match text.as_bytes().first()? {
+    /// Reads the value that begins with the token `first`. It consumes the whole value even if that is unreadable: a later
+    /// field of the same name replaces it, and replicas of all releases must agree on which payloads are accepted.
+    fn read(first: &str, tokens: &mut Tokens<'_>, depth: usize) -> Option<Self> {
+        match first.as_bytes().first()? {
+            b'{' | b'[' if depth == 0 => {
+                tokens.skip_container();
+                None
+            }
             b'{' => {
-                let deeper = depth.checked_sub(1)?;
-                let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-                let read = |(name, value)| Some((name, Self::read(value, deeper)?));
-                Self::Object(fields.into_iter().map(read).collect::<Option<_>>()?)
+                let (mut fields, mut has_valid_names) = (BTreeMap::new(), true);
+                while let Some(name) = next_item(tokens) {
+                    let value = Self::read(tokens.nth(1)?, tokens, depth - 1);
+                    match serde_json::from_str::<String>(name) {
+                        Ok(name) => drop(fields.insert(name, value)),
+                        Err(_) => has_valid_names = false,
+                    }
+                }
+                let fields = fields.into_iter().map(|(name, value)| Some((name, value?)));
+                fields.collect::<Option<_>>().filter(|_| has_valid_names).map(Self::Object)
             }
             b'[' => {
-                let deeper = depth.checked_sub(1)?;
-                let elements: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-                Self::List(
-                    elements.into_iter().map(|value| Self::read(value, deeper)).collect::<Option<_>>()?,
-                )
+                let mut elements = Vec::new();
+                while let Some(first) = next_item(tokens) {
+                    let Some(element) = Self::read(first, tokens, depth - 1) else {
+                        tokens.skip_container();
+                        return None;
+                    };
+                    elements.push(element);
+                }
+                Some(Self::List(elements))
             }
-            b'"' => Self::Text(serde_json::from_str(text).ok()?),
-            _ => Self::Plain(text.to_owned()),
-        })
+            b'"' => serde_json::from_str(first).ok().map(Self::Text),
+            _ => Some(Self::Plain(first.to_owned())),
+        }
     }
 
     /// The value to which a pointer leads.
@@ -122,6 +142,15 @@ impl Json {
             }
             _ => false,
         }
+    }
+}
+
+/// The first token of the next element or field; `None` at the closing bracket.
+fn next_item<'a>(tokens: &mut Tokens<'a>) -> Option<&'a str> {
+    match tokens.next()? {
+        "]" | "}" => None,
+        "," => tokens.next(),
+        first => Some(first),
     }
 }
 
@@ -275,5 +304,14 @@ mod tests {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(Json::parse(&nested(DEPTH_MAX)).is_some());
         assert!(Json::parse(&nested(DEPTH_MAX + 1)).is_none());
+    }
+
+    #[test]
+    fn an_unreadable_value_is_tolerated_only_where_a_later_field_replaces_it() {
+        let too_deep = format!("{}{}", "[".repeat(DEPTH_MAX + 1), "]".repeat(DEPTH_MAX + 1));
+        for unreadable in [r#""\ud800""#, r#"[1,"\ud800",["]"]]"#, r#"{"\ud800":{},"b":2}"#, &too_deep] {
+            assert_eq!(Json::parse(&format!(r#"{{"a":{unreadable},"a":1}}"#)), Some(json(r#"{"a":1}"#)));
+            assert_eq!(Json::parse(&format!(r#"{{"a":1,"a":{unreadable}}}"#)), None);
+        }
     }
 }

@@ -56,21 +56,34 @@ fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> R
     let cause = Json::parse(cause).ok_or(InputsError::NotJson { what: "the cause" })?;
     let (what, text) = document(action);
     let mut body = read(what, text.as_deref())?;
+    let mut values = BTreeMap::new();
+    let (mut value_bytes, mut omitted_bytes) = (0, 0);
     for (target, source) in inputs {
-        let value = cause.at(source).map_or_else(Json::null, inert);
-        body.put(target, value).map_err(|cause| InputsError::NoPlace { pointer: target.clone(), cause })?;
+        let value =
+            values.entry(source).or_insert_with(|| cause.at(source).map_or_else(|| "null".into(), inert));
+        value_bytes += value.len();
+        // Once the result is certain to be too long, values are only counted: all inputs may name the whole cause.
+        let value = if value_bytes > RESOLVED_BYTES_MAX {
+            omitted_bytes += value.len();
+            String::new()
+        } else {
+            value.clone()
+        };
+        body.put(target, Json::Plain(value))
+            .map_err(|cause| InputsError::NoPlace { pointer: target.clone(), cause })?;
     }
     let resolved = body.to_string();
-    if resolved.len() > RESOLVED_BYTES_MAX {
-        return Err(InputsError::TooLong { what, found: resolved.len() });
+    let found = resolved.len() + omitted_bytes;
+    if found > RESOLVED_BYTES_MAX {
+        return Err(InputsError::TooLong { what, found });
     }
     *text = Some(resolved);
     Ok(())
 }
 
 /// A value of a cause as the same JSON in which nothing names a secret: a definition alone says what is opened where.
-fn inert(value: &Json) -> Json {
-    Json::Plain(value.to_string().replace("{{", r"\u007b\u007b"))
+fn inert(value: &Json) -> String {
+    value.to_string().replace("{{", r"\u007b\u007b")
 }
 
 /// Tells which inputs have no place in an action, and why.
