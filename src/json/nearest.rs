@@ -1,6 +1,6 @@
 //! What was probably meant by a word that is none of the allowed ones.
 
-use escapement_domain::spelling::distance;
+use escapement_domain::spelling::distance_within;
 
 /// How many letters may be wrong before a guess is no help.
 const DISTANCE_MAX: usize = 3;
@@ -15,9 +15,9 @@ pub(crate) fn nearest<'w>(found: &str, allowed: &[&'w str]) -> Option<&'w str> {
     let found = found.to_ascii_lowercase();
     let (wrong, word) = allowed
         .iter()
-        .map(|word| (distance(&found, &word.to_ascii_lowercase()), *word))
+        .filter_map(|word| Some((distance_within(&found, &word.to_ascii_lowercase(), DISTANCE_MAX)?, *word)))
         .min_by_key(|(wrong, _)| *wrong)?;
-    (wrong <= DISTANCE_MAX && wrong * 2 <= word.len().max(found.len())).then_some(word)
+    (wrong * 2 <= word.len().max(found.len())).then_some(word)
 }
 
 /// Says what is allowed in place of a word that is not, with a guess of what was meant.

@@ -5,6 +5,15 @@
 /// Returns how many letters must be changed, added or dropped to make one text of the other.
 #[must_use]
 pub fn distance(left: &str, right: &str) -> usize {
+    distance_within(left, right, usize::MAX).unwrap_or(usize::MAX)
+}
+
+/// Returns the [`distance`] if it is at most `limit`. It stops early for unlike texts, which most candidates for a guess are.
+#[must_use]
+pub fn distance_within(left: &str, right: &str, limit: usize) -> Option<usize> {
+    if left.len().abs_diff(right.len()) > limit {
+        return None;
+    }
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (above, left_byte) in left.bytes().enumerate() {
         let mut diagonal = row[0];
@@ -14,8 +23,12 @@ pub fn distance(left: &str, right: &str) -> usize {
             diagonal = row[index + 1];
             row[index + 1] = changed.min(diagonal + 1).min(row[index] + 1);
         }
+        // The smallest entry never shrinks from one row to the next.
+        if row.iter().all(|distance| *distance > limit) {
+            return None;
+        }
     }
-    row[right.len()]
+    Some(row[right.len()]).filter(|distance| *distance <= limit)
 }
 
 #[cfg(test)]
@@ -36,6 +49,17 @@ mod tests {
                 (expected, expected),
                 "{left} {right}"
             );
+        }
+    }
+
+    #[test]
+    fn a_distance_beyond_the_limit_is_not_reported() {
+        let words = ["", "rome", "berlin", "perlin", "dublin", "berlinale", "nilreb"];
+        for (left, right) in words.iter().flat_map(|left| words.map(|right| (left, right))) {
+            for limit in 0..8 {
+                let expected = Some(distance(left, right)).filter(|distance| *distance <= limit);
+                assert_eq!(distance_within(left, right, limit), expected, "{left} {right} {limit}");
+            }
         }
     }
 }

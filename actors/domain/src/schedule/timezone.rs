@@ -4,7 +4,7 @@
 
 use chrono_tz::{TZ_VARIANTS, Tz};
 
-use crate::spelling::distance;
+use crate::spelling::distance_within;
 
 /// How many letters may be wrong before a guess is no help.
 const GUESS_DISTANCE_MAX: usize = 3;
@@ -121,9 +121,11 @@ fn guess(name: &str) -> Option<Tz> {
     if name.len() < GUESSED_BYTES_MIN || name.contains(|letter: char| letter.is_ascii_digit()) {
         return None;
     }
-    let distances = TZ_VARIANTS.iter().map(|tz| (distance(&name, &tz.name().to_ascii_lowercase()), *tz));
+    let distances = TZ_VARIANTS.iter().filter_map(|tz| {
+        Some((distance_within(&name, &tz.name().to_ascii_lowercase(), GUESS_DISTANCE_MAX)?, *tz))
+    });
     let (wrong, tz) = distances.min_by_key(|(wrong, _)| *wrong)?;
-    (wrong <= GUESS_DISTANCE_MAX && wrong * 2 < name.len()).then_some(tz)
+    (wrong * 2 < name.len()).then_some(tz)
 }
 
 /// Returns a zone's name as people say it: `Berlin time`, `New York time`, `UTC`.
