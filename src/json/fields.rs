@@ -10,12 +10,15 @@ use std::ops::RangeInclusive;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words;
 
-use super::nearest::{instead, shown};
+use super::members::Prefix;
+use super::nearest::{guess, instead, shown};
 use super::{Node, Shape, escaped};
 use crate::duration;
 
 /// Faults of one document that are told; what comes after them is not.
 const FAULTS_MAX: usize = 200;
+/// Elements of a list, or fields of an object, that are validated. More distinct ones would not fit into a command.
+const ITEMS_MAX: usize = 65_536;
 /// Fields that most objects may have at most.
 const KNOWN_USUAL: usize = 32;
 /// What an instant is.
@@ -32,32 +35,43 @@ pub struct Fault {
 
 /// Every fault that was found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Faults(Vec<Fault>);
+pub struct Faults {
+    reported: Vec<Fault>,
+    /// Faults beyond [`FAULTS_MAX`]. They are counted because readers compare counts to learn whether a field was valid.
+    omitted: usize,
+}
 
 impl Faults {
     /// Adds a fault.
     pub fn add(&mut self, pointer: impl Into<String>, detail: impl Into<String>) {
-        if self.0.len() < FAULTS_MAX {
-            self.0.push(Fault { pointer: pointer.into(), detail: detail.into() });
+        self.add_with(|| Fault { pointer: pointer.into(), detail: detail.into() });
+    }
+
+    /// Adds a fault whose text is expensive to build, and builds it only if it will be reported.
+    pub(crate) fn add_with(&mut self, fault: impl FnOnce() -> Fault) {
+        if self.reported.len() < FAULTS_MAX {
+            self.reported.push(fault());
+        } else {
+            self.omitted += 1;
         }
     }
 
-    /// How many there are.
+    /// How many were added.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.reported.len() + self.omitted
     }
 
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.reported.is_empty()
     }
 
-    /// The faults.
+    /// The first faults, at most 200.
     #[must_use]
     pub fn into_vec(self) -> Vec<Fault> {
-        self.0
+        self.reported
     }
 }
 
@@ -84,35 +98,73 @@ impl<'a> Field<'a> {
         faults.add(&self.pointer, format!("{what} is expected, not {}", self.node.shape().name()));
     }
 
-    pub(crate) fn object(&self, faults: &mut Faults) -> Option<Fields<'a>> {
-        let Some(entries) = self.node.borrowed_entries() else {
+    /// The items, unless there are more than `most`; `what` names them.
+    fn all<T>(&self, prefix: Prefix<T>, most: usize, what: &str, faults: &mut Faults) -> Option<Vec<T>> {
+        let Prefix { items, total } = prefix;
+        if total > most {
+            faults.add(&self.pointer, format!("at most {most} {what} are allowed; these are {total}"));
+            return None;
+        }
+        Some(items)
+    }
+
+    fn members(&self, most: usize, what: &str, faults: &mut Faults) -> Option<Vec<(Cow<'a, str>, Node<'a>)>> {
+        let Some(prefix) = self.node.first_entries(most) else {
             self.wanted("an object", faults);
             return None;
         };
+        self.all(prefix, most, what, faults)
+    }
+
+    pub(crate) fn object(&self, faults: &mut Faults) -> Option<Fields<'a>> {
         Some(Fields {
             pointer: self.pointer.clone(),
-            entries: entries.into_iter().collect(),
+            entries: self.members(ITEMS_MAX, "fields", faults)?.into_iter().collect(),
             known: Vec::with_capacity(KNOWN_USUAL),
         })
     }
 
     /// The fields of an object whose names are the client's own.
     pub(crate) fn entries(&self, faults: &mut Faults) -> Option<Vec<(String, Field<'a>)>> {
-        let Some(entries) = self.node.entries() else {
-            self.wanted("an object", faults);
-            return None;
+        self.entries_up_to(ITEMS_MAX, "fields", faults)
+    }
+
+    /// As [`Field::entries`], but more than `most` are a fault; `what` names them.
+    pub(crate) fn entries_up_to(
+        &self,
+        most: usize,
+        what: &str,
+        faults: &mut Faults,
+    ) -> Option<Vec<(String, Field<'a>)>> {
+        let entry = |(key, node): (Cow<'a, str>, Node<'a>)| {
+            let field = Field::new(node, format!("{}/{}", self.pointer, escaped(&key)));
+            (key.into_owned(), field)
         };
-        let place = |key: &str| format!("{}/{}", self.pointer, escaped(key));
-        Some(entries.into_iter().map(|(key, node)| (key.clone(), Field::new(node, place(&key)))).collect())
+        Some(self.members(most, what, faults)?.into_iter().map(entry).collect())
     }
 
     pub(crate) fn elements(&self, faults: &mut Faults) -> Option<Vec<Field<'a>>> {
-        let Some(elements) = self.node.elements() else {
+        self.elements_up_to(ITEMS_MAX, "elements", faults)
+    }
+
+    /// As [`Field::elements`], but more than `most` are a fault; `what` names them.
+    pub(crate) fn elements_up_to(
+        &self,
+        most: usize,
+        what: &str,
+        faults: &mut Faults,
+    ) -> Option<Vec<Field<'a>>> {
+        let Some(prefix) = self.node.first_elements(most) else {
             self.wanted("a list", faults);
             return None;
         };
         let place = |(index, node)| Field::new(node, format!("{}/{index}", self.pointer));
-        Some(elements.into_iter().enumerate().map(place).collect())
+        Some(self.all(prefix, most, what, faults)?.into_iter().enumerate().map(place).collect())
+    }
+
+    /// How many elements it has; 0 unless it is a list.
+    pub(crate) fn element_count(&self) -> usize {
+        self.node.first_elements(0).map_or(0, |prefix| prefix.total)
     }
 
     pub(crate) fn string(&self, faults: &mut Faults) -> Option<String> {
@@ -251,8 +303,10 @@ impl<'a> Field<'a> {
         let text = self.string(faults)?;
         let found = choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);
         if found.is_none() {
-            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-            faults.add(&self.pointer, format!("`{}` is not known; {}", shown(&text), instead(&text, &names)));
+            faults.add_with(|| {
+                let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+                Fault { pointer: self.pointer.clone(), detail: guess(&text, &names) }
+            });
         }
         found
     }
@@ -306,9 +360,10 @@ impl<'a> Fields<'a> {
     /// Counts every field that was not taken as a fault.
     pub(crate) fn finish(self, of: &str, faults: &mut Faults) {
         for name in self.entries.keys() {
-            let pointer = format!("{}/{}", self.pointer, escaped(name));
-            let allowed = instead(name, &self.known);
-            faults.add(pointer, format!("`{}` is not a field of {of}; {allowed}", shown(name)));
+            faults.add_with(|| Fault {
+                pointer: format!("{}/{}", self.pointer, escaped(name)),
+                detail: format!("`{}` is not a field of {of}; {}", shown(name), instead(name, &self.known)),
+            });
         }
     }
 }
@@ -328,4 +383,28 @@ pub(crate) fn read_object<T>(
         found
     });
     found.filter(|_| faults.is_empty()).ok_or_else(|| faults.into_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json::parse;
+
+    #[test]
+    fn faults_that_are_not_reported_are_still_counted() {
+        let mut faults = Faults::default();
+        (0..=FAULTS_MAX).for_each(|_| faults.add("", "wrong"));
+        assert_eq!((faults.len(), faults.into_vec().len()), (FAULTS_MAX + 1, FAULTS_MAX));
+    }
+
+    #[test]
+    fn a_list_without_a_limit_of_its_own_has_the_general_one() {
+        let (mut faults, list) = (Faults::default(), |length| format!("{:?}", vec![0; length]));
+        for (text, expected) in [(list(ITEMS_MAX), Some(ITEMS_MAX)), (list(ITEMS_MAX + 1), None)] {
+            let field = Field::new(parse(text.as_bytes()).expect("JSON"), "/list");
+            assert_eq!(field.elements(&mut faults).map(|elements| elements.len()), expected);
+        }
+        let detail = "at most 65536 elements are allowed; these are 65537".into();
+        assert_eq!(faults.into_vec(), [Fault { pointer: "/list".into(), detail }]);
+    }
 }

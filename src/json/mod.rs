@@ -5,7 +5,9 @@
 //! text survives as it was written. Absent on purpose: what the values mean, which is for those who read their fields to say.
 
 mod fields;
+mod members;
 mod nearest;
+mod writing;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -142,117 +144,39 @@ impl<'a> Node<'a> {
     /// The string, if it is one.
     #[must_use]
     pub fn string(self) -> Option<String> {
-        self.read(Shape::Text)
-    }
-
-    /// The shape is asked first: an error costs more than most values do.
-    fn read<T: Deserialize<'a>>(self, shape: Shape) -> Option<T> {
-        (self.shape() == shape).then(|| serde_json::from_str(self.text()).ok())?
+        // The shape is checked first: an error costs more than most values do.
+        (self.shape() == Shape::Text).then(|| serde_json::from_str(self.text()).ok())?
     }
 
     /// The elements, if it is a list.
     #[must_use]
     pub fn elements(self) -> Option<Vec<Node<'a>>> {
-        let raw: Vec<&'a RawValue> = self.read(Shape::List)?;
-        Some(raw.into_iter().map(Node).collect())
+        Some(self.first_elements(usize::MAX)?.items)
     }
 
     /// The fields in the order of the text, if it is an object.
     #[must_use]
     pub fn entries(self) -> Option<Vec<(String, Node<'a>)>> {
-        Some(self.borrowed_entries()?.into_iter().map(|(key, node)| (key.into_owned(), node)).collect())
-    }
-
-    fn borrowed_entries(self) -> Option<Vec<(Cow<'a, str>, Node<'a>)>> {
-        self.read(Shape::Object).map(|Entries(entries)| entries)
+        let entries = self.first_entries(usize::MAX)?.items;
+        Some(entries.into_iter().map(|(key, node)| (key.into_owned(), node)).collect())
     }
 
     /// The text without insignificant white space.
     #[must_use]
     pub fn compact(self) -> String {
-        let mut text = String::with_capacity(self.text().len());
-        self.write(&mut text, false);
-        text
+        writing::compact(self.text())
     }
 
     /// The same text for all texts that say the same: fields in order of their keys, no white space.
     #[must_use]
     pub fn canonical(self) -> String {
-        let mut text = String::with_capacity(self.text().len());
-        self.write(&mut text, true);
-        text
+        writing::canonical(self.text())
     }
-
-    fn write(self, into: &mut String, sorted: bool) {
-        if let Some(elements) = self.elements() {
-            into.push('[');
-            for (index, element) in elements.into_iter().enumerate() {
-                if index > 0 {
-                    into.push(',');
-                }
-                element.write(into, sorted);
-            }
-            into.push(']');
-        } else if let Some(mut entries) = self.borrowed_entries() {
-            if sorted {
-                entries.sort_by(|left, right| left.0.cmp(&right.0));
-            }
-            into.push('{');
-            for (index, (key, value)) in entries.into_iter().enumerate() {
-                if index > 0 {
-                    into.push(',');
-                }
-                match key {
-                    Cow::Borrowed(plain) => into.extend(["\"", plain, "\""]),
-                    Cow::Owned(escaped) => into.push_str(&quoted(&escaped)),
-                }
-                into.push(':');
-                value.write(into, sorted);
-            }
-            into.push('}');
-        } else if self.text().contains('\\')
-            && let Some(string) = self.string()
-        {
-            into.push_str(&quoted(&string));
-        } else {
-            into.push_str(self.text());
-        }
-    }
-}
-
-fn quoted(text: &str) -> String {
-    // Any text can be written.
-    serde_json::to_string(text).unwrap_or_default()
 }
 
 /// The name of a field: a part of the text, unless it has escapes.
 #[derive(Deserialize)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
-
-/// The fields of an object in the order of the text.
-struct Entries<'a>(Vec<(Cow<'a, str>, Node<'a>)>);
-
-impl<'de: 'a, 'a> Deserialize<'de> for Entries<'a> {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Collect;
-        impl<'de> Visitor<'de> for Collect {
-            type Value = Entries<'de>;
-
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("an object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut entries = Vec::new();
-                while let Some((Key(key), value)) = map.next_entry::<_, &'de RawValue>()? {
-                    entries.push((key, Node(value)));
-                }
-                Ok(Entries(entries))
-            }
-        }
-        deserializer.deserialize_map(Collect)
-    }
-}
 
 /// Walks a value and refuses what is not allowed anywhere. `fault` collects the steps to it from the inside out.
 #[derive(Clone, Copy)]
@@ -404,5 +328,13 @@ mod tests {
     fn a_compact_text_keeps_order_and_numbers() {
         let node = parse(b" { \"z\" : 1.0e2 , \"a\" : [ ] } ").expect("JSON");
         assert_eq!(node.compact(), r#"{"z":1.0e2,"a":[]}"#);
+    }
+
+    /// Digests of canonical texts are stored with idempotency keys.
+    #[test]
+    fn a_canonical_text_is_sorted_by_unescaped_keys_at_every_depth() {
+        let text = r#"{"b":[{"y":{},"x":[{"2":"\/","1":"}\\"}]},[]], "a!":0, "\u0061":{"\n":1,"\"":2}}"#;
+        let expected = r#"{"a":{"\n":1,"\"":2},"a!":0,"b":[{"x":[{"1":"}\\","2":"/"}],"y":{}},[]]}"#;
+        assert_eq!(parse(text.as_bytes()).expect("JSON").canonical(), expected);
     }
 }

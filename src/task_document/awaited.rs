@@ -12,13 +12,9 @@ use crate::json::{Node, shown};
 /// The tasks that have each of some names.
 pub type TaskNames = BTreeMap<String, Vec<TaskId>>;
 
-fn field<'a>(node: Node<'a>, name: &str) -> Option<Node<'a>> {
-    node.entries()?.into_iter().find(|(key, _)| key == name).map(|(_, value)| value)
-}
-
 /// The name in a document that is not checked yet.
 pub(crate) fn written_name(task: Node<'_>) -> Option<String> {
-    field(task, "name")?.string()
+    task.field("name")?.string()
 }
 
 /// The names of the tasks after which one is to run, in a document that is not checked yet.
@@ -27,8 +23,10 @@ pub(crate) fn names_awaited(task: Node<'_>) -> Vec<String> {
     if !task.text().contains("tasks") && !task.text().contains("\\u") {
         return Vec::new();
     }
-    let tasks = field(task, "trigger").and_then(|trigger| field(trigger, "tasks")).and_then(Node::elements);
-    let texts = tasks.into_iter().flatten().take(AWAITED_PER_TASK_MAX).filter_map(Node::string);
+    let tasks = task
+        .field("trigger")
+        .and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
+    let texts = tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string);
     texts.filter(|text| text.parse::<TaskId>().is_err()).collect()
 }
 

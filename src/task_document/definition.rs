@@ -235,14 +235,7 @@ pub(crate) fn description(field: &Field<'_>, faults: &mut Faults) -> Option<Stri
 }
 
 pub(crate) fn labels(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
-    let entries = field.entries(faults)?;
-    if entries.len() > LABELS_MAX {
-        faults.add(
-            &field.pointer,
-            format!("at most {LABELS_MAX} labels are allowed; these are {}", entries.len()),
-        );
-        return None;
-    }
+    let entries = field.entries_up_to(LABELS_MAX, "labels", faults)?;
     let plain = |text: &str| !text.chars().any(char::is_control);
     let mut labels = BTreeMap::new();
     for (name, value) in entries {

@@ -113,14 +113,7 @@ pub(super) fn fits_timeout(definition: &Definition, field: &Field<'_>, faults: &
 }
 
 fn headers(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
-    let entries = field.entries(faults)?;
-    if entries.len() > HEADERS_MAX {
-        faults.add(
-            &field.pointer,
-            format!("at most {HEADERS_MAX} headers are allowed; these are {}", entries.len()),
-        );
-        return None;
-    }
+    let entries = field.entries_up_to(HEADERS_MAX, "headers", faults)?;
     let mut headers = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for (name, value) in entries {

@@ -63,21 +63,17 @@ fn is_pointer(text: &str, place: &str, faults: &mut Faults) {
 
 /// Reads where values of an execution's cause are put.
 pub(super) fn read(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
-    let entries = field.entries(faults)?;
-    if entries.len() > INPUTS_MAX {
-        faults.add(
-            &field.pointer,
-            format!("at most {INPUTS_MAX} inputs are allowed; these are {}", entries.len()),
-        );
-        return None;
-    }
+    let entries = field.entries_up_to(INPUTS_MAX, "inputs", faults)?;
     let before = faults.len();
     let mut inputs = BTreeMap::new();
     for (target, source) in entries {
         is_pointer(&target, &source.pointer, faults);
         let Some(text) = source.string(faults) else { continue };
         is_pointer(&text, &source.pointer, faults);
-        inputs.insert(target, text);
+        // Targets are compared pairwise below, and quoted in full.
+        if target.len() <= POINTER_BYTES_MAX {
+            inputs.insert(target, text);
+        }
     }
     for target in inputs.keys() {
         if let Some(other) = inputs.keys().find(|other| lies_above(other, target)) {

@@ -40,14 +40,9 @@ pub(super) fn notifications(field: &Field<'_>, faults: &mut Faults) -> Option<Ve
 }
 
 fn names(field: &Field<'_>, of: &str, most: usize, faults: &mut Faults) -> Option<Vec<String>> {
-    let elements = field.elements(faults)?;
-    let count = elements.len();
-    if count > most {
-        faults.add(&field.pointer, format!("at most {most} {of} are allowed; these are {count}"));
-        return None;
-    }
+    let elements = field.elements_up_to(most, of, faults)?;
     let mut seen = BTreeSet::new();
-    let mut names = Vec::with_capacity(count);
+    let mut names = Vec::with_capacity(elements.len());
     for element in elements {
         let allowed = format!(" of {NAMES_ALLOWED}");
         let name = element.text(1..=CALENDAR_NAME_BYTES_MAX, is_name, &allowed, faults);
@@ -63,12 +58,7 @@ fn names(field: &Field<'_>, of: &str, most: usize, faults: &mut Faults) -> Optio
 
 /// Reads the shares of pools that a task asks for.
 pub(crate) fn resources(field: &Field<'_>, faults: &mut Faults) -> Option<BTreeMap<String, u32>> {
-    let entries = field.entries(faults)?;
-    let (count, most) = (entries.len(), RESOURCES_PER_TASK_MAX);
-    if count > most {
-        faults.add(&field.pointer, format!("at most {most} pools are allowed; these are {count}"));
-        return None;
-    }
+    let entries = field.entries_up_to(RESOURCES_PER_TASK_MAX, "pools", faults)?;
     let mut resources = BTreeMap::new();
     for (name, share) in entries {
         if name.len() > CALENDAR_NAME_BYTES_MAX || !is_name(&name) {

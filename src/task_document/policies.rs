@@ -206,13 +206,7 @@ fn numbers(
     example: &str,
     faults: &mut Faults,
 ) -> Option<Vec<classes::Numbers>> {
-    let elements = field.elements(faults)?;
-    if elements.len() > RETRY_ON_RANGES_MAX {
-        let found = elements.len();
-        let detail = format!("at most {RETRY_ON_RANGES_MAX} ranges are allowed; these are {found}");
-        faults.add(&field.pointer, detail);
-        return None;
-    }
+    let elements = field.elements_up_to(RETRY_ON_RANGES_MAX, "ranges", faults)?;
     let read = |element: &Field<'_>| {
         let text = element.node.string().unwrap_or_else(|| element.node.text().to_owned());
         let range = range_of(&text).filter(|range| {

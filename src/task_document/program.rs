@@ -170,14 +170,7 @@ fn no_nul(text: &str) -> bool {
 }
 
 fn arguments(field: &Field<'_>, faults: &mut Faults) -> Option<Vec<String>> {
-    let elements = field.elements(faults)?;
-    if elements.len() > ARGUMENTS_MAX {
-        faults.add(
-            &field.pointer,
-            format!("at most {ARGUMENTS_MAX} arguments are allowed; these are {}", elements.len()),
-        );
-        return None;
-    }
+    let elements = field.elements_up_to(ARGUMENTS_MAX, "arguments", faults)?;
     let text = |field: &Field<'_>, faults: &mut Faults| {
         field.text(0..=ARGUMENT_BYTES_MAX, no_nul, " without NUL", faults)
     };
@@ -185,14 +178,7 @@ fn arguments(field: &Field<'_>, faults: &mut Faults) -> Option<Vec<String>> {
 }
 
 fn environment(field: &Field<'_>, denied: &EnvDeny, faults: &mut Faults) -> Option<BTreeMap<String, String>> {
-    let entries = field.entries(faults)?;
-    if entries.len() > ARGUMENTS_MAX {
-        faults.add(
-            &field.pointer,
-            format!("at most {ARGUMENTS_MAX} variables are allowed; these are {}", entries.len()),
-        );
-        return None;
-    }
+    let entries = field.entries_up_to(ARGUMENTS_MAX, "variables", faults)?;
     let mut environment = BTreeMap::new();
     for (name, value) in entries {
         if name.is_empty() || name.contains(['=', '\0']) {

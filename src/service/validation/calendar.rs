@@ -4,6 +4,7 @@
 
 use std::str::FromStr;
 
+use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 
 use crate::json::Node;
@@ -44,8 +45,12 @@ fn read(field: &Field<'_>, faults: &mut Faults) -> Option<Calendar> {
         let name = field.string(faults)?;
         zone_fault(&name).map(|detail| faults.add(&field.pointer, detail)).map_or(Some(name), |()| None)
     });
-    let days = fields.read("days", faults, |field, faults| each(field, faults, |_| None));
+    let days = fields.read("days", faults, |field, faults| {
+        within(field, CALENDAR_DAYS_MAX, "days and ranges", faults)?;
+        each(field, faults, |_| None)
+    });
     let windows = fields.read("windows", faults, |field, faults| {
+        within(field, CALENDAR_WINDOWS_MAX, "windows", faults)?;
         each(field, faults, |window: &Window| window.timezone.as_deref().and_then(zone_fault))
     });
     fields.finish("a calendar", faults);
@@ -62,6 +67,15 @@ fn read(field: &Field<'_>, faults: &mut Faults) -> Option<Calendar> {
         error.faults.into_iter().for_each(|fault| faults.add(fault.pointer, fault.detail));
     }
     Some(calendar)
+}
+
+/// Checks the length of a list before its elements are read: each misspelt zone is compared with every known one.
+fn within(field: &Field<'_>, most: usize, what: &str, faults: &mut Faults) -> Option<()> {
+    let found = field.element_count();
+    if found > most {
+        faults.add(&field.pointer, format!("{found} {what}; at most {most} are allowed"));
+    }
+    (found <= most).then_some(())
 }
 
 /// Reads a list of texts, each of which means something.

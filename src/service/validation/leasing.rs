@@ -78,9 +78,7 @@ pub fn heartbeat(node: Node<'_>) -> Result<u64, Vec<Fault>> {
 /// The lease token by which a target shows itself, if there is one.
 #[must_use]
 pub fn lease_token(node: Node<'_>) -> Option<LeaseToken> {
-    let entries = node.entries()?;
-    let (_, token) = entries.into_iter().find(|(name, _)| name == LEASE_TOKEN)?;
-    Field::new(token, "").string(&mut Faults::default())?.parse().ok()
+    node.field(LEASE_TOKEN)?.string()?.parse().ok()
 }
 
 /// Reads how far an attempt is, and the token.
