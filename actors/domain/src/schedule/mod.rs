@@ -15,6 +15,7 @@
 //! hand in (`zone_data`).
 
 pub mod calendar;
+mod calendar_lookup;
 mod civil;
 mod clock;
 mod cron;
@@ -43,6 +44,7 @@ pub use self::quartz::looks_like_quartz;
 pub use self::spread::jitter_of;
 pub use self::zone_data::{ZoneData, ZoneDataError, adopt, zone_data_source, zone_data_version};
 
+pub(crate) use self::calendar_lookup::CalendarLookup;
 pub(crate) use self::rhythm::Rhythm;
 
 use self::cron::Cron;
@@ -124,6 +126,14 @@ impl Schedule {
                 Some(Timestamp(next * 1_000))
             }
         }
+    }
+
+    /// As [`Schedule::next_after`], by zone data that were not [adopted](adopt). Slow: every call builds the table of the zone.
+    #[must_use]
+    pub fn next_after_in(&self, data: &ZoneData, after: Timestamp) -> Option<Timestamp> {
+        let Plan::Cron { cron, tz, rules } = &self.0 else { return self.next_after(after) };
+        let next = evaluation::next_after(cron, &data.table(*tz), *rules, after.0.div_euclid(1_000))?;
+        Some(Timestamp(next * 1_000))
     }
 
     /// The zone whose local days the schedule goes by; UTC for what has none.

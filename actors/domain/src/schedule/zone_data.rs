@@ -62,6 +62,12 @@ impl ZoneData {
         self.files[zone as usize] = Some(file);
         Ok(())
     }
+
+    /// Builds the table of a zone.
+    pub(super) fn table(&self, zone: Tz) -> Zone {
+        let file = self.files[zone as usize].as_deref().and_then(|file| ZoneFile::read(file).ok());
+        file.map_or_else(|| Zone::sample(zone), |file| Zone::of_file(&file))
+    }
 }
 
 /// Computes by this data from here on.
@@ -100,10 +106,7 @@ pub fn zone_data_source() -> &'static str {
 /// The table of a zone, made on its first use.
 pub(super) fn table(zone: Tz) -> &'static Zone {
     let present = present();
-    present.tables[zone as usize].get_or_init(|| {
-        let file = present.data.files[zone as usize].as_deref().and_then(|file| ZoneFile::read(file).ok());
-        file.map_or_else(|| Zone::sample(zone), |file| Zone::of_file(&file))
-    })
+    present.tables[zone as usize].get_or_init(|| present.data.table(zone))
 }
 
 fn present() -> &'static Version {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::plan::{Timetable, TimetableError};
 use super::rules::Timing;
 use super::state::{Phase, Task};
+use crate::schedule::CalendarLookup;
 use crate::schedule::calendar::Calendar;
 use crate::timestamp::Timestamp;
 
@@ -14,9 +15,10 @@ use crate::timestamp::Timestamp;
 #[derive(Debug)]
 pub struct Fires {
     timetable: Option<Timetable>,
+    lookup: CalendarLookup,
     /// The next instant of the schedule that fires.
     next: Option<Timestamp>,
-    /// Instants that do not fire, since somebody skipped or moved them.
+    /// Instants that do not fire, since somebody skipped or moved them, in order.
     changed: Vec<Timestamp>,
     /// Where occurrences were moved to.
     moved: VecDeque<Timestamp>,
@@ -38,7 +40,8 @@ impl Fires {
         let alone = next.is_none() || is_single;
         let timetable = if alone { None } else { Some(Timetable::of(task, calendars)?) };
         let left = task.rules.max_runs.map_or(u32::MAX, |most| most.saturating_sub(task.runs));
-        let mut fires = Self { timetable, next, changed, moved: moved.into(), left };
+        let mut fires =
+            Self { timetable, lookup: CalendarLookup::default(), next, changed, moved: moved.into(), left };
         fires.pass_over();
         Ok(fires)
     }
@@ -47,12 +50,12 @@ impl Fires {
     fn pass_over(&mut self) {
         while let Some(next) = self.next {
             let timetable = self.timetable.as_ref();
-            let forbidden = timetable.is_some_and(|timetable| timetable.forbidden_by(next).is_some());
-            if !forbidden && !self.changed.contains(&next) {
+            let forbidden = timetable.is_some_and(|timetable| !timetable.allows(&mut self.lookup, next));
+            if !forbidden && self.changed.binary_search(&next).is_err() {
                 return;
             }
             self.next = match timetable {
-                Some(timetable) if forbidden => timetable.next_allowed_after(next),
+                Some(timetable) if forbidden => timetable.next_allowed_with(&mut self.lookup, next),
                 Some(timetable) => timetable.next_after(next),
                 None => None,
             };

@@ -15,7 +15,7 @@ use super::rules::Timing;
 use super::state::Task;
 use crate::identifier::TaskId;
 use crate::schedule::calendar::Calendar;
-use crate::schedule::{Rhythm, jitter_of};
+use crate::schedule::{CalendarLookup, Rhythm, jitter_of};
 use crate::timestamp::{Span, Timestamp};
 
 /// Rows of instants that are gathered before they are walked through.
@@ -229,7 +229,7 @@ impl Forecast {
 
     /// The steps in which a series fires; none when it has more instants than may still be looked at.
     fn steps_of(&mut self, series: &Series, timetable: Option<&Timetable>) -> Option<Vec<usize>> {
-        let mut found = Vec::new();
+        let (mut found, mut lookup) = (Vec::new(), CalendarLookup::default());
         let (mut upcoming, mut left) = (Some(series.first), series.left);
         let mut moved = series.moved.iter().copied().peekable();
         while left > 0 {
@@ -254,7 +254,7 @@ impl Forecast {
                 Rhythm::Once => None,
                 Rhythm::Every(every) if series.calendars.is_empty() => Some(instant.plus(every)),
                 Rhythm::Every(_) | Rhythm::Cron(..) => {
-                    timetable.and_then(|table| table.next_allowed_after(instant))
+                    timetable.and_then(|table| table.next_allowed_with(&mut lookup, instant))
                 }
             };
         }

@@ -4,6 +4,7 @@
 //! [`decide`](super::decide) only holds them against each other. A long run of missed or forbidden instants becomes one
 //! item with a count.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use super::clock_skew::Run;
@@ -14,7 +15,7 @@ use super::state::{Phase, Task};
 use crate::codec::CodecError;
 use crate::command::{Due, Passed, PassedCause};
 use crate::schedule::calendar::Calendar;
-use crate::schedule::{OVERDUE_STEPS_MAX, Rhythm, Schedule, ScheduleError, jitter_of};
+use crate::schedule::{CalendarLookup, OVERDUE_STEPS_MAX, Rhythm, Schedule, ScheduleError, jitter_of};
 use crate::timestamp::Timestamp;
 
 pub use super::misfire::is_made_good;
@@ -84,10 +85,24 @@ impl Timetable {
     /// hundred thousand.
     #[must_use]
     pub fn next_allowed_after(&self, after: Timestamp) -> Option<Timestamp> {
-        self.search(after, |instant| self.forbidden_by(instant).is_none())
+        self.next_allowed_with(&mut CalendarLookup::default(), after)
     }
 
-    fn search(&self, after: Timestamp, wanted: impl Fn(Timestamp) -> bool) -> Option<Timestamp> {
+    /// As [`Timetable::next_allowed_after`], for a caller that searches repeatedly.
+    pub(super) fn next_allowed_with(
+        &self,
+        lookup: &mut CalendarLookup,
+        after: Timestamp,
+    ) -> Option<Timestamp> {
+        self.search(after, |instant| self.allows(lookup, instant))
+    }
+
+    /// Whether no calendar forbids an instant.
+    pub(super) fn allows(&self, lookup: &mut CalendarLookup, instant: Timestamp) -> bool {
+        lookup.allows(&self.calendars, instant, self.schedule.zone())
+    }
+
+    fn search(&self, after: Timestamp, mut wanted: impl FnMut(Timestamp) -> bool) -> Option<Timestamp> {
         let next = |instant: &Timestamp| self.next_after(*instant);
         std::iter::successors(self.next_after(after), next)
             .take(SEARCH_STEPS_MAX)
@@ -106,16 +121,22 @@ impl Timetable {
 
     /// The instants from `from` to `to`, both included, that no calendar forbids.
     pub fn allowed(&self, from: Timestamp, to: Timestamp) -> impl Iterator<Item = Timestamp> {
-        let next = move |after: Timestamp| self.next_allowed_after(after).filter(|instant| *instant <= to);
+        let mut lookup = CalendarLookup::default();
+        let mut next = move |after: Timestamp| {
+            self.next_allowed_with(&mut lookup, after).filter(|instant| *instant <= to)
+        };
         std::iter::successors(next(Timestamp(from.0.saturating_sub(1))), move |instant| next(*instant))
     }
 
     /// The place, among the calendars that the definition names, of the first that forbids an instant.
     #[must_use]
     pub fn forbidden_by(&self, instant: Timestamp) -> Option<u8> {
-        let zone = self.schedule.zone();
-        let forbids = |calendar: &Arc<Calendar>| !calendar.permits(instant, zone);
-        self.calendars.iter().position(forbids).and_then(|place| u8::try_from(place).ok())
+        self.forbidden_with(&mut CalendarLookup::default(), instant)
+    }
+
+    fn forbidden_with(&self, lookup: &mut CalendarLookup, instant: Timestamp) -> Option<u8> {
+        let place = lookup.forbidden_by(&self.calendars, instant, self.schedule.zone());
+        place.and_then(|place| u8::try_from(place).ok())
     }
 
     /// The first instant of a task that is created or changed now: an instant of a `once` trigger that has passed is
@@ -164,7 +185,7 @@ pub fn due(
     delay: Delay,
     limit: usize,
 ) -> Vec<Due> {
-    let plan = Plan { task, revision, timetable, now };
+    let plan = Plan { task, revision, timetable, now, lookup: RefCell::default() };
     let mut items = Vec::new();
     let mut candidate = if task.phase() == Phase::Active { task.next } else { None };
     while let Some(instant) = candidate.filter(|_| items.len() < limit) {
@@ -187,7 +208,7 @@ pub fn due(
 #[must_use]
 pub fn gap(task: &Task, revision: u64, timetable: &Timetable, now: Timestamp) -> Option<Due> {
     let first = task.next.filter(|next| task.phase() == Phase::Paused && *next <= now)?;
-    let plan = Plan { task, revision, timetable, now };
+    let plan = Plan { task, revision, timetable, now, lookup: RefCell::default() };
     let bound = match task.activity.overrides.range(first..).next() {
         Some((at, _)) if *at == first => return Some(plan.single(first)),
         Some((at, _)) => now.min(Timestamp(at.0 - 1)),
@@ -221,15 +242,20 @@ struct Plan<'a> {
     revision: u64,
     timetable: &'a Timetable,
     now: Timestamp,
+    lookup: RefCell<CalendarLookup>,
 }
 
 impl Plan<'_> {
+    fn forbidden_by(&self, instant: Timestamp) -> Option<u8> {
+        self.timetable.forbidden_with(&mut self.lookup.borrow_mut(), instant)
+    }
+
     fn item(&self, instant: Timestamp) -> Due {
         if self.task.activity.overrides.contains_key(&instant) {
             return self.single(instant);
         }
-        if let Some(calendar) = self.timetable.forbidden_by(instant) {
-            let alike = |other| self.timetable.forbidden_by(other) == Some(calendar);
+        if let Some(calendar) = self.forbidden_by(instant) {
+            let alike = |other| self.forbidden_by(other) == Some(calendar);
             let (last, count) = self.walk(instant, self.now, alike);
             let cause = PassedCause::Forbidden { calendar };
             return self.run(instant, last, count, cause, self.timetable.next_after(last));
@@ -305,7 +331,8 @@ impl Plan<'_> {
     }
 
     fn is_allowed(&self, instant: Timestamp) -> bool {
-        !self.task.activity.overrides.contains_key(&instant) && self.timetable.forbidden_by(instant).is_none()
+        !self.task.activity.overrides.contains_key(&instant)
+            && self.timetable.allows(&mut self.lookup.borrow_mut(), instant)
     }
 
     fn next_allowed(&self, after: Timestamp, next: Option<Timestamp>) -> Option<Timestamp> {

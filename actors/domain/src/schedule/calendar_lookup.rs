@@ -1,0 +1,239 @@
+//! Checks many instants against the same calendars.
+//!
+//! [`Calendar::permits`] reads every day and window. A search checks up to 100,000 instants, so after the first few it switches
+//! to sorted ranges, and an instant then costs a binary search per calendar and time zone.
+//!
+//! Invariant: the results equal those of [`Calendar::permits`].
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use chrono_tz::Tz;
+
+use super::calendar::{Calendar, CalendarMode, Days};
+use super::civil::{DAY_SECONDS, date_of, day_number};
+use super::timezone;
+use super::zone::{Segment, Zone};
+use crate::timestamp::Timestamp;
+
+/// Checks of a calendar before it is indexed. Most searches end sooner.
+const UNINDEXED_CHECKS: u8 = 8;
+const DAY_MINUTES: i64 = 24 * 60;
+/// Minutes from a Monday to the epoch, which was a Thursday.
+const EPOCH_MINUTE_OF_WEEK: i64 = 3 * DAY_MINUTES;
+
+/// The state of a series of checks. Every call must pass the same calendars and zone.
+///
+/// It caches zone offsets, so it must not be kept beyond one computation: newer zone data may be adopted.
+#[derive(Debug, Default)]
+pub(crate) struct CalendarLookup {
+    entries: Vec<Entry>,
+    last_forbidding: Option<usize>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    checks: u8,
+    index: Option<Index>,
+}
+
+impl CalendarLookup {
+    /// The position of the first calendar that forbids an instant of a task in `zone`.
+    pub(crate) fn forbidden_by(
+        &mut self,
+        calendars: &[Arc<Calendar>],
+        instant: Timestamp,
+        zone: Tz,
+    ) -> Option<usize> {
+        self.entries.resize_with(calendars.len(), Entry::default);
+        let mut entries = self.entries.iter_mut().zip(calendars);
+        self.last_forbidding = entries.position(|(entry, calendar)| !entry.permits(calendar, instant, zone));
+        self.last_forbidding
+    }
+
+    /// Whether no calendar forbids an instant. The calendar that forbade the previous instant is checked first.
+    pub(crate) fn allows(&mut self, calendars: &[Arc<Calendar>], instant: Timestamp, zone: Tz) -> bool {
+        self.last_forbidding.is_none_or(|last| self.entries[last].permits(&calendars[last], instant, zone))
+            && self.forbidden_by(calendars, instant, zone).is_none()
+    }
+}
+
+impl Entry {
+    fn permits(&mut self, calendar: &Calendar, instant: Timestamp, zone: Tz) -> bool {
+        if self.checks < UNINDEXED_CHECKS {
+            self.checks += 1;
+            return calendar.permits(instant, zone);
+        }
+        let index = self.index.get_or_insert_with(|| Index::of(calendar, zone));
+        index.covers(instant.0.div_euclid(1_000)) == (calendar.mode == CalendarMode::Only)
+    }
+}
+
+#[derive(Debug)]
+struct Index {
+    clock: Clock,
+    /// Day numbers.
+    dates: Ranges,
+    /// Values of [`month_and_day`].
+    yearly: Ranges,
+    windows: Vec<ZoneWindows>,
+}
+
+/// The windows of one zone, in minutes of the day and of the week.
+#[derive(Debug)]
+struct ZoneWindows {
+    clock: Clock,
+    daily: Ranges,
+    weekly: Ranges,
+}
+
+fn month_and_day(month: u32, day: u32) -> i64 {
+    i64::from(month << 8 | day)
+}
+
+impl Index {
+    fn of(calendar: &Calendar, task_zone: Tz) -> Self {
+        let named = |name: &Option<String>| name.as_deref().and_then(|name| timezone::parse(name).ok());
+        let own_zone = named(&calendar.timezone).unwrap_or(task_zone);
+        let (mut dates, mut yearly) = (Vec::new(), Vec::new());
+        for days in &calendar.days {
+            match *days {
+                Days::Dates { from, to } => {
+                    let [from, to] = [from, to]
+                        .map(|(year, month, day)| day_number(year.into(), month.into(), day.into()));
+                    dates.push(from..to + 1);
+                }
+                Days::Yearly { from, to } => {
+                    let [from, to] = [from, to].map(|(month, day)| month_and_day(month.into(), day.into()));
+                    push_wrapping(&mut yearly, from, to + 1);
+                }
+            }
+        }
+        let mut by_zone = BTreeMap::new();
+        for window in &calendar.windows {
+            let zone = named(&window.timezone).unwrap_or(own_zone);
+            let (_, daily, weekly) = by_zone.entry(zone.name()).or_insert((zone, Vec::new(), Vec::new()));
+            push_wrapping(if window.weekly { weekly } else { daily }, window.from.into(), window.to.into());
+        }
+        let windows = by_zone.into_values().map(|(zone, daily, weekly)| ZoneWindows {
+            clock: Clock::of(zone),
+            daily: Ranges::of(daily),
+            weekly: Ranges::of(weekly),
+        });
+        Self {
+            clock: Clock::of(own_zone),
+            dates: Ranges::of(dates),
+            yearly: Ranges::of(yearly),
+            windows: windows.collect(),
+        }
+    }
+
+    fn covers(&mut self, second: i64) -> bool {
+        let day = self.clock.local(second).div_euclid(DAY_SECONDS);
+        let (_, month, day_of_month) = date_of(day);
+        self.dates.contains(day)
+            || self.yearly.contains(month_and_day(month, day_of_month))
+            || self.windows.iter_mut().any(|windows| {
+                let minute = windows.clock.local(second).div_euclid(60);
+                windows.daily.contains(minute.rem_euclid(DAY_MINUTES))
+                    || windows.weekly.contains((minute + EPOCH_MINUTE_OF_WEEK).rem_euclid(7 * DAY_MINUTES))
+            })
+    }
+}
+
+/// Adds `from..to`, which wraps around the end of its period unless `from < to`.
+fn push_wrapping(ranges: &mut Vec<Range<i64>>, from: i64, to: i64) {
+    if from < to { ranges.push(from..to) } else { ranges.extend([from..i64::MAX, 0..to]) }
+}
+
+/// Sorted and disjoint.
+#[derive(Debug)]
+struct Ranges(Vec<Range<i64>>);
+
+impl Ranges {
+    fn of(mut ranges: Vec<Range<i64>>) -> Self {
+        ranges.retain(|range| !range.is_empty());
+        ranges.sort_unstable_by_key(|range| range.start);
+        ranges.dedup_by(|next, merged| {
+            let overlaps = next.start <= merged.end;
+            if overlaps {
+                merged.end = merged.end.max(next.end);
+            }
+            overlaps
+        });
+        Self(ranges)
+    }
+
+    fn contains(&self, value: i64) -> bool {
+        let position = self.0.partition_point(|range| range.end <= value);
+        self.0.get(position).is_some_and(|range| range.start <= value)
+    }
+}
+
+/// A zone and the segment of the last instant, in which the next one usually lies too.
+#[derive(Debug)]
+struct Clock {
+    zone: &'static Zone,
+    segment: Segment,
+}
+
+impl Clock {
+    fn of(zone: Tz) -> Self {
+        let zone = Zone::of(zone);
+        Self { zone, segment: zone.segment(0) }
+    }
+
+    fn local(&mut self, second: i64) -> i64 {
+        if second < self.segment.start || second >= self.segment.end {
+            self.segment = self.zone.segment(second);
+        }
+        second + self.segment.offset
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::schedule::calendar::Window;
+
+    fn zone() -> impl Strategy<Value = Option<String>> {
+        let names = vec![None, Some("Europe/Berlin"), Some("Australia/Lord_Howe"), Some("America/St_Johns")];
+        proptest::sample::select(names).prop_map(|name| name.map(str::to_owned))
+    }
+
+    fn calendar() -> impl Strategy<Value = Arc<Calendar>> {
+        let (date, yearly) = (|| (2026..2028_u16, 1..=12_u8, 1..=28_u8), || (1..=12_u8, 1..=31_u8));
+        let days = prop_oneof![
+            (date(), date()).prop_map(|(from, to)| Days::Dates { from, to }),
+            (yearly(), yearly()).prop_map(|(from, to)| Days::Yearly { from, to }),
+        ];
+        let window =
+            (any::<bool>(), 0..48_u16, 0..48_u16, zone()).prop_map(|(weekly, from, to, timezone)| {
+                let minutes = if weekly { 210 } else { 30 };
+                Window { weekly, from: from * minutes, to: to * minutes, timezone }
+            });
+        (any::<bool>(), zone(), vec(days, 0..4), vec(window, 0..4)).prop_map(
+            |(only, timezone, days, windows)| {
+                let mode = if only { CalendarMode::Only } else { CalendarMode::Exclude };
+                Arc::new(Calendar { description: String::new(), mode, timezone, days, windows })
+            },
+        )
+    }
+
+    proptest! {
+        #[test]
+        fn the_index_agrees_with_the_calendars(calendars in vec(calendar(), 1..4), half_hours in vec(0..35_000_i64, 400)) {
+            let (zone, mut lookup) = (Tz::America__New_York, CalendarLookup::default());
+            for (half_hour, before) in half_hours.into_iter().zip([0, 1].into_iter().cycle()) {
+                let instant = Timestamp(1_767_225_600_000 + half_hour * 1_800_000 - before);
+                let expected = calendars.iter().position(|calendar| !calendar.permits(instant, zone));
+                prop_assert_eq!(lookup.allows(&calendars, instant, zone), expected.is_none());
+                prop_assert_eq!(lookup.forbidden_by(&calendars, instant, zone), expected);
+            }
+        }
+    }
+}
