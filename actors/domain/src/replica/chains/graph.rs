@@ -203,8 +203,10 @@ impl Graph {
 
     /// Finds the roots of a task and of what runs after it.
     fn settle_roots(&mut self, tenant: TenantId, task: TaskId) {
-        let mut found = vec![task];
-        while let Some(at) = found.pop() {
+        // Breadth first, with each task at most once per round: depth first would follow every path, and each fork that joins
+        // again doubles their number.
+        let (mut round, mut next_round) = (BTreeSet::from([task]), BTreeSet::new());
+        while let Some(at) = round.pop_first() {
             let roots = |link: &Link| {
                 let roots = link.after.tasks.iter().map(|awaited| self.root(tenant, *awaited));
                 roots.collect::<BTreeSet<_>>()
@@ -216,7 +218,10 @@ impl Graph {
                 None => false,
             };
             if changed || at == task {
-                found.extend(self.successors(tenant, at));
+                next_round.extend(self.successors(tenant, at));
+            }
+            if round.is_empty() {
+                std::mem::swap(&mut round, &mut next_round);
             }
         }
     }
