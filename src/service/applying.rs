@@ -121,6 +121,11 @@ impl Service {
                 }
                 Err(error) => return Err(about(pointer, error)),
             }
+            if faults.len() >= FAULTS_MAX {
+                break;
+            }
+            // Other requests share this thread.
+            tokio::task::coop::consume_budget().await;
         }
         if !faults.is_empty() {
             return Err(ServiceError::Invalid { faults }.into());

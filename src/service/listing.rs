@@ -19,7 +19,7 @@ use super::view::{TaskState, TaskView};
 use crate::security::Permission;
 
 /// Tasks that one look at the state passes over.
-const TURN: usize = 131_072;
+pub(super) const TURN: usize = 131_072;
 
 /// Which tasks are wanted.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -96,6 +96,10 @@ impl TaskFilter {
 
 /// Whether a text has a part, in capitals or not.
 fn holds(text: &str, part: &str) -> bool {
+    // No letter has more than four bytes. Without this check an overlong part is converted once for every task.
+    if part.len() > 4 * text.len() {
+        return false;
+    }
     if !text.is_ascii() || !part.is_ascii() {
         return text.to_lowercase().contains(&part.to_lowercase());
     }

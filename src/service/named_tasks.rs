@@ -11,13 +11,14 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Idempotency;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::bloom_index::Wanted;
 use escapement_domain::task::definition::Definition;
 
 use super::Service;
 use super::caller::{Caller, Consistency, fingerprint};
 use super::changing::FORMAT;
 use super::failure::ServiceError;
-use super::listing::TaskFilter;
+use super::listing::{TURN, TaskFilter};
 use super::validation::{Checked, Fault, WantedState};
 use super::view::{TaskState, TaskView};
 use crate::json::Node;
@@ -27,6 +28,8 @@ use crate::task_document::{TaskNames, names_awaited};
 
 /// Tasks of one name that are listed when somebody has to choose.
 const CANDIDATES_MAX: usize = 10;
+/// Names that are looked up one by one. Each lookup scans the Bloom filters of all tasks, so more are resolved in a single pass.
+const SINGLE_LOOKUPS_MAX: usize = 64;
 /// How often a name is looked at again, since somebody else creates or deletes its task.
 const LOOKS: usize = 3;
 
@@ -87,6 +90,9 @@ impl Service {
 
     /// The tasks within reach that have each of some names, as this node has them.
     pub(super) async fn tasks_named(&self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
+        if names.len() > SINGLE_LOOKUPS_MAX {
+            return self.tasks_named_in_one_pass(caller, names).await;
+        }
         let mut meant = TaskNames::new();
         for name in names {
             let filter = TaskFilter { name: Some(name.clone()), ..TaskFilter::default() };
@@ -95,6 +101,35 @@ impl Service {
             tokio::task::yield_now().await;
         }
         meant
+    }
+
+    async fn tasks_named_in_one_pass(&self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
+        let mut meant: TaskNames = names.into_iter().map(|name| (name, Vec::new())).collect();
+        let mut after = None;
+        loop {
+            after = self.parts.machine.read(|replica| {
+                replica.look_through(
+                    replica.tenant_number(caller.tenant())?,
+                    after,
+                    &Wanted::default(),
+                    TURN,
+                    |task| {
+                        let found =
+                            task.definition.heading().ok().and_then(|heading| meant.get_mut(heading.name));
+                        if let Some(found) =
+                            found.filter(|found| found.len() < CANDIDATES_MAX && caller.reaches(task))
+                        {
+                            found.push(task.id);
+                        }
+                        true
+                    },
+                )
+            });
+            if after.is_none() {
+                return meant;
+            }
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Creates the task of a name, or replaces it. Says whether it is new. What is already so is left alone.

@@ -86,7 +86,7 @@ fn predecessors_first(
     tasks: &[TaskId],
     after: impl Fn(TaskId) -> Vec<TaskId>,
 ) -> Result<Vec<TaskId>, Vec<TaskId>> {
-    let (mut order, mut done) = (Vec::new(), BTreeSet::new());
+    let (mut order, mut begun, mut done) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for first in tasks {
         // The tasks that are being looked at, each with its predecessors that are not yet.
         let mut way: Vec<(TaskId, Vec<TaskId>)> = Vec::new();
@@ -94,11 +94,9 @@ fn predecessors_first(
         loop {
             match next {
                 Some(task) if done.contains(&task) => {}
+                Some(task) if begun.insert(task) => way.push((task, after(task))),
                 Some(task) => {
-                    if let Some(place) = way.iter().position(|(met, _)| *met == task) {
-                        return Err(way[place..].iter().map(|(met, _)| *met).collect());
-                    }
-                    way.push((task, after(task)));
+                    return Err(way.iter().map(|(met, _)| *met).skip_while(|met| *met != task).collect());
                 }
                 None => {
                     let finished = way.pop().map(|(task, _)| task);
