@@ -27,6 +27,8 @@ use crate::security::{Permission, Vault, references, secrets_named};
 
 /// The version of the formats that has secrets, API keys and notifications.
 pub(super) const FORMAT: u8 = 11;
+/// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be long.
+const MISSING_SECRET_WARNINGS_MAX: usize = 20;
 /// How long a new cluster may take to find out that all of its members know them.
 const ADOPTION_WAIT: Duration = Duration::from_secs(2);
 
@@ -195,9 +197,10 @@ impl Service {
     pub fn warnings(&self, caller: &Caller, definition: &Definition) -> Vec<String> {
         let mut found = warnings(definition, caller.tenant(), &self.parts.rules);
         found.extend(in_the_clear(&definition.action));
+        let most = found.len() + MISSING_SECRET_WARNINGS_MAX;
         for (pointer, text) in texts(&definition.action) {
             for name in secrets_named(text) {
-                if self.find_secret(caller, name).is_none() {
+                if found.len() < most && self.find_secret(caller, name).is_none() {
                     found.push(format!(
                         "{pointer}: there is no secret `{name}` yet, without which no attempt begins"
                     ));
