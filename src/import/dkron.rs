@@ -22,7 +22,7 @@ pub(crate) fn dkron(jobs: &[Value], zone: &str) -> Imported {
             "overlap": if job["concurrency"] == "forbid" { "skip" } else { "allow" },
             // It makes up for nothing that it missed.
             "misfire": { "policy": "skip" },
-            "retry": { "max_attempts": job["retries"].as_u64().unwrap_or(0) + 1 },
+            "retry": { "max_attempts": job["retries"].as_u64().unwrap_or(0).saturating_add(1) },
         });
         let shown = job["displayname"].as_str().filter(|text| !text.is_empty());
         put(&mut task, "description", json!(shown));
@@ -143,5 +143,11 @@ mod tests {
             found.notes,
             ["queue: its executor is `nats`, and only `shell` and `http` have a counterpart"]
         );
+    }
+
+    #[test]
+    fn the_largest_number_of_retries_does_not_overflow() {
+        let imported = dkron(&[json!({ "executor": "shell", "retries": u64::MAX })], "UTC");
+        assert_eq!(imported.tasks[0]["retry"]["max_attempts"], u64::MAX);
     }
 }

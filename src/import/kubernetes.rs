@@ -53,7 +53,7 @@ fn job(object: &Value, zone: &str, imported: &mut Imported) {
         "action": action(container, name, imported),
         "timeout": UNLIMITED,
         "overlap": overlap,
-        "retry": { "max_attempts": job["backoffLimit"].as_u64().unwrap_or(6) + 1 },
+        "retry": { "max_attempts": job["backoffLimit"].as_u64().unwrap_or(6).saturating_add(1) },
     });
     put(&mut task, "execution_timeout", seconds(&job["activeDeadlineSeconds"]));
     if !spec["startingDeadlineSeconds"].is_null() {
@@ -142,5 +142,13 @@ spec:
         });
         assert_eq!(found.tasks, [expected]);
         assert_eq!(found.notes, ["report: the variable KEY is made of something else, and is left out"]);
+    }
+
+    #[test]
+    fn the_largest_backoff_limit_does_not_overflow() {
+        let job = json!({ "backoffLimit": u64::MAX, "template": { "spec": { "containers": [{}] } } });
+        let imported =
+            kubernetes(&[json!({ "kind": "CronJob", "spec": { "jobTemplate": { "spec": job } } })], "UTC");
+        assert_eq!(imported.tasks[0]["retry"]["max_attempts"], u64::MAX);
     }
 }

@@ -140,7 +140,7 @@ impl Journal {
 }
 
 /// Takes the record of the first frame, if that is whole.
-fn take_frame<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take_frame<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (sum, rest) = rest.split_first_chunk()?;
     let (record, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
@@ -152,9 +152,10 @@ fn take_frame<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(record)
 }
 
-fn decode(content: &[u8]) -> Option<Batch> {
+pub(super) fn decode(content: &[u8]) -> Option<Batch> {
+    // Through serde, because bincode's own decoder allocates whatever length a list claims.
     let (named, _): (Vec<(&str, &[u8])>, _) =
-        bincode::borrow_decode_from_slice(content, config::standard()).ok()?;
+        bincode::serde::borrow_decode_from_slice(content, config::standard()).ok()?;
     let tree = |name| Tree::ALL.into_iter().find(|tree| tree.name() == name);
     named.into_iter().map(|(name, bytes)| Some((tree(name)?, Run::from_bytes(bytes.to_vec())?))).collect()
 }
@@ -216,5 +217,10 @@ mod tests {
         assert_eq!(kind(1), None);
         remove_through(directory.path(), 2).unwrap();
         assert_eq!(kind(1), Some(io::ErrorKind::InvalidData), "no journal");
+    }
+
+    #[test]
+    fn a_batch_that_claims_more_trees_than_it_has_bytes_is_rejected() {
+        assert_eq!(decode(&[253, 255, 255, 255, 255, 255, 255, 255, 255]), None);
     }
 }

@@ -16,9 +16,11 @@ use super::record::{read_record, write_record};
 use super::run::{Change, Run, bytes_of, merge};
 
 /// The first byte of a leaf, two bits away from the versions of a row that stands alone. Its record follows.
-const LEAF: u8 = 12;
+pub(super) const LEAF: u8 = 12;
 /// The same for a leaf whose rows are compressed with LZ4.
-const COMPRESSED: u8 = 15;
+pub(super) const COMPRESSED: u8 = 15;
+/// LZ4 expands its input by at most this factor.
+const LZ4_RATIO_MAX: usize = 255;
 /// Bytes of rows after which a step ends. Readers wait while one is written, and sled frees nothing meanwhile; but it writes its log out for each.
 const STEP_BYTES: usize = 512 * 1024;
 
@@ -149,24 +151,7 @@ impl Leaves<'_> {
     }
 
     fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Run> {
-        let read = |record| read_record(self.cipher, self.name, first, record);
-        let content = match stored {
-            [COMPRESSED, record @ ..] => {
-                lz4_flex::decompress_size_prepended(&read(record)?).map_err(io::Error::other)?
-            }
-            [LEAF, record @ ..] => read(record)?,
-            alone => return Ok(Run::sorted(vec![(first, Some(&read(alone)?))])),
-        };
-        let (packed, _): (Vec<Packed<'_>>, usize) =
-            bincode::borrow_decode_from_slice(&content, config::standard()).map_err(io::Error::other)?;
-        let bytes = packed.iter().map(|(shared, rest, value)| shared + rest.len() + value.len()).sum();
-        let (mut rows, mut key) = (Run::with_capacity(packed.len(), bytes), Vec::new());
-        for (shared, rest, value) in packed {
-            key.truncate(shared);
-            key.extend_from_slice(rest);
-            rows.push((&key, Some(value)));
-        }
-        Ok(rows)
+        rows_of(self.cipher, self.name, first, stored)
     }
 
     fn seal(&self, rows: &[Change<'_>]) -> io::Result<Vec<u8>> {
@@ -185,6 +170,50 @@ impl Leaves<'_> {
             write_record(self.cipher, self.name, rows[0].0, lz4_flex::compress_prepend_size(&content))?;
         Ok([&[COMPRESSED], record.as_slice()].concat())
     }
+}
+
+/// Decodes the leaf that is stored under the key `first`.
+pub(super) fn rows_of(
+    cipher: Option<&dyn Cipher>,
+    tree: Tree,
+    first: &[u8],
+    stored: &[u8],
+) -> io::Result<Run> {
+    let read = |record| read_record(cipher, tree, first, record);
+    let content = match stored {
+        [COMPRESSED, record @ ..] => decompress(&read(record)?)?,
+        [LEAF, record @ ..] => read(record)?,
+        alone => return Ok(Run::sorted(vec![(first, Some(&read(alone)?))])),
+    };
+    // Through serde, because bincode's own decoder allocates whatever length a list claims.
+    let (packed, _): (Vec<Packed<'_>>, usize) =
+        bincode::serde::borrow_decode_from_slice(&content, config::standard()).map_err(io::Error::other)?;
+    let (mut bytes, mut key_bytes) = (0, 0);
+    for (shared, rest, value) in &packed {
+        if *shared > key_bytes {
+            return Err(io::Error::other("a key of a leaf shares more bytes than the key before it has"));
+        }
+        key_bytes = shared + rest.len();
+        bytes += key_bytes + value.len();
+    }
+    let (mut rows, mut key) = (Run::with_capacity(packed.len(), bytes), Vec::new());
+    for (shared, rest, value) in packed {
+        key.truncate(shared);
+        key.extend_from_slice(rest);
+        rows.push((&key, Some(value)));
+    }
+    Ok(rows)
+}
+
+fn decompress(content: &[u8]) -> io::Result<Vec<u8>> {
+    let (bytes, compressed) = lz4_flex::block::uncompressed_size(content).map_err(io::Error::other)?;
+    if bytes / LZ4_RATIO_MAX > compressed.len() {
+        return Err(io::Error::other(format!(
+            "a leaf claims {bytes} bytes, more than {} can hold",
+            compressed.len()
+        )));
+    }
+    lz4_flex::block::decompress(compressed, bytes).map_err(io::Error::other)
 }
 
 /// Cuts rows into leaves, each with a row at least. Where they were appended, more will be: all but the last one are full. Others are as long
@@ -331,5 +360,20 @@ mod tests {
                 leaves.get(b"b").expect_err("a flipped bit");
             }
         });
+    }
+
+    #[test]
+    fn a_leaf_with_impossible_lengths_is_an_error() {
+        let huge = [253, 255, 255, 255, 255, 255, 255, 255, 255];
+        let shares_too_much = [&[1][..], &huge, &[1, b'k', 0]].concat();
+        for (mark, content, reason) in [
+            (LEAF, &huge[..], "UnexpectedEnd"),
+            (LEAF, &shares_too_much[..], "shares more"),
+            (COMPRESSED, &[255, 255, 255, 255, 0][..], "claims 4294967295 bytes"),
+        ] {
+            let stored = [vec![mark], seal_record(NAME, b"k", content)].concat();
+            let error = rows_of(None, NAME, b"k", &stored).expect_err(reason);
+            assert!(error.to_string().contains(reason), "{error}");
+        }
     }
 }

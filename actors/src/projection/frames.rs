@@ -106,7 +106,8 @@ fn head(bytes: &[u8], at: u64) -> Option<Placed> {
     Some(Placed {
         begun: long(1)?,
         first: long(9)?,
-        last: long(17)?,
+        // Readers compute the number that follows it.
+        last: long(17).filter(|last| *last < u64::MAX)?,
         at,
         length: short(25)?,
         sum: short(29)?,

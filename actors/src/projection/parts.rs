@@ -6,6 +6,8 @@
 const PLAIN: u8 = 0;
 /// Compressed as one block of LZ4.
 const LZ4: u8 = 1;
+/// LZ4 expands its input by at most this factor.
+const LZ4_RATIO_MAX: usize = 255;
 /// Not sealed.
 const NO_KEY: u32 = 0;
 
@@ -49,6 +51,9 @@ pub(super) fn take(bytes: &mut &[u8], most: usize) -> Result<Vec<u8>, String> {
     *bytes = rest;
     let opened = match *scheme {
         PLAIN => packed.to_vec(),
+        LZ4 if clear / LZ4_RATIO_MAX > packed.len() => {
+            return Err(format!("a part claims {clear} bytes, more than {} can hold", packed.len()));
+        }
         LZ4 => lz4_flex::block::decompress(packed, clear).map_err(|error| error.to_string())?,
         other => return Err(format!("a part is packed by scheme {other}, which this program does not know")),
     };
@@ -83,5 +88,15 @@ mod tests {
         assert_eq!(refused(0, 3, 9), "a part is sealed under key 3, which this program does not have");
         assert_eq!(refused(9, 0, 9), "a part is packed by scheme 9, which this program does not know");
         assert_eq!(refused(0, 0, 3), "a part has 4 bytes; at most 3 are allowed");
+    }
+
+    #[test]
+    fn a_length_that_compression_cannot_reach_is_not_allocated() {
+        let mut bytes = Vec::new();
+        put(&vec![0; 1 << 20], &mut bytes);
+        assert!(take(&mut bytes.as_slice(), usize::MAX).is_ok(), "the best ratio there is");
+        bytes[5..9].fill(0xff);
+        let error = take(&mut bytes.as_slice(), usize::MAX).expect_err("impossible");
+        assert!(error.contains("claims 4294967295 bytes"), "{error}");
     }
 }

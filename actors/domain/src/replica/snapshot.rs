@@ -28,7 +28,7 @@ use super::placement::{self, Queue, Workers};
 use super::publications::{Publication, Publications};
 use super::quotas::Quotas;
 use super::security::Security;
-use super::slots::{Chunk, Slots};
+use super::slots::{CHUNK, Chunk, Slots};
 use super::users::Users;
 use super::window::Window;
 use super::{Deletion, Replica, Tenant};
@@ -342,6 +342,12 @@ fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned
     let (mut chunks, mut interned) = (Vec::new(), Interned::default());
     for _ in 0..header.chunks {
         let mut chunk: Chunk = read_part("snapshot tasks", reader)?;
+        // Indexes are sized by the slots that tasks claim.
+        let mut slots = chunk.0.iter().zip(chunks.len() * CHUNK..);
+        if slots.any(|(task, slot)| task.as_ref().is_some_and(|task| task.slot as usize != slot)) {
+            let detail = "a task is not in its own slot".into();
+            return Err(CodecError::Malformed { what: "snapshot tasks", detail }.into());
+        }
         chunk.0.iter_mut().flatten().for_each(|task| interned.share(task));
         chunk.pack();
         chunks.push(chunk);

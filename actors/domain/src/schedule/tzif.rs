@@ -3,7 +3,7 @@
 //! Absent on purpose: names of offsets, and files that count leap seconds, whose instants are none of ours.
 
 use super::posix::Rule;
-use super::zone::OFFSET_BOUND_SECONDS;
+use super::zone::{DISTANT_FUTURE, OFFSET_BOUND_SECONDS};
 
 const MAGIC: &[u8] = b"TZif";
 /// Bytes of the header after the magic, the version and what is reserved: six counts.
@@ -62,6 +62,10 @@ impl ZoneFile {
         let changes: Vec<(i64, i32)> = changes.collect::<Result<_, &'static str>>()?;
         if !changes.is_sorted_by(|(earlier, _), (later, _)| earlier < later) {
             return Err("its changes are out of order");
+        }
+        // Offsets and calendar cycles are added to these instants.
+        if changes.last().is_some_and(|(at, _)| *at >= DISTANT_FUTURE) {
+            return Err("it has a change after the year 30000");
         }
         let (initial, rule) = (offset(0)?, reader.footer()?);
         let named = changes.iter().map(|(_, offset)| *offset).chain([initial]);
@@ -155,6 +159,7 @@ mod tests {
         }
         for (bytes, reason) in [
             (file(&[(5, 1), (5, 0)], "\nUTC0\n"), "out of order"),
+            (file(&[(i64::MAX, 1)], "\nUTC0\n"), "after the year"),
             (file(&[(5, 2)], "\nUTC0\n"), "does not have"),
             (file(&[], "\nnonsense\n"), "rule"),
             (file(&[], "\nABC99\n"), "no clock"),

@@ -30,7 +30,7 @@ const CYCLE_SECONDS: i64 = CYCLE_DAYS * DAY_SECONDS;
 /// Before every instant that can be asked for, and far from overflow.
 const DISTANT_PAST: i64 = -1_000_000_000_000;
 /// After every instant that can be asked for, and far from overflow.
-const DISTANT_FUTURE: i64 = 1_000_000_000_000;
+pub(super) const DISTANT_FUTURE: i64 = 1_000_000_000_000;
 
 /// The longest that local time can be ahead of or behind UTC, with room to spare.
 pub(super) const OFFSET_BOUND_SECONDS: i64 = 16 * 3_600;

@@ -328,8 +328,9 @@ impl Queue {
         }
         queue.rounds = kept.rounds;
         for ((tenant, level), since) in kept.since {
-            if let Some(party) = queue.parties.get_mut(&tenant) {
-                party.shares[usize::from(level)].since = since;
+            let party = queue.parties.get_mut(&tenant);
+            if let Some(share) = party.and_then(|party| party.shares.get_mut(usize::from(level))) {
+                share.since = since;
             }
         }
         for ((tenant, name), passed) in kept.passed {
