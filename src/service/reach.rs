@@ -42,8 +42,7 @@ impl Service {
     /// # Errors
     /// [`ServiceError::NoSuchTask`].
     pub async fn reach_task(&self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        let task = self.seen_task(caller, task).await?;
-        if caller.reaches(&task) { Ok(()) } else { Err(ServiceError::NoSuchTask) }
+        self.seen_task(caller, task).await.map(drop)
     }
 
     /// Demands that an execution is of a task within reach.

@@ -213,7 +213,9 @@ impl Service {
         match self.seen_task(caller, id).await {
             Ok(task) => caller.may_change(&task.owner)?,
             // Repeated under the same key, a delete gets its first answer, and its task is gone by then.
-            Err(ServiceError::NoSuchTask) if caller.idempotency.is_some() => {
+            Err(ServiceError::NoSuchTask)
+                if caller.idempotency.is_some() && self.find_task(caller.tenant(), id).is_none() =>
+            {
                 caller.may(Permission::CreateTasks)?
             }
             Err(error) => return Err(error),
@@ -299,15 +301,18 @@ impl Service {
         Ok((clock, Occasion::row(clock, self.now(), Fires::of(&task, calendars)?.take(count))))
     }
 
-    /// A task that this caller's tenant has, asked of the whole cluster before it is said that there is none.
+    /// A task within the caller's reach, asked of the whole cluster before it is said that there is none.
+    ///
+    /// Authorization checked the reach before the request's body arrived, and the labels may have changed since.
     pub(super) async fn seen_task(&self, caller: &Caller, id: TaskId) -> Result<Task, ServiceError> {
-        if let Some(task) = self.find_task(caller.tenant(), id) {
+        let find = || self.find_task(caller.tenant(), id).filter(|task| caller.reaches(task));
+        if let Some(task) = find() {
             return Ok(task);
         }
         if caller.consistency == Consistency::Linearizable {
             self.barrier().await?;
         }
-        self.find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)
+        find().ok_or(ServiceError::NoSuchTask)
     }
 
     pub(super) fn find_task(&self, tenant: &str, id: TaskId) -> Option<Task> {

@@ -4,6 +4,7 @@ use escapement_actors::intent::{Draft, Intent};
 use escapement_domain::command::{Idempotency, Programs, Request};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::security::KeyLimits;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::{IfPast, Trigger};
@@ -185,4 +186,21 @@ async fn a_create_that_was_refused_under_its_key_is_refused_to_whoever_comes_lat
     let digest = fingerprint("ada", &["POST", "the mended task"]);
     ada.idempotency = Some(Idempotency { key: "k".into(), digest });
     node.service.create_task(&ada, noop(&node.service)).await.expect("created");
+}
+
+/// A task can lose its label between the authorization of a request and the arrival of its body.
+#[actix_web::test]
+async fn a_label_key_cannot_change_run_or_delete_a_task_without_its_label() {
+    let node = TestNode::start();
+    let service = &node.service;
+    let mut key = caller("key:qa", "acme", &[Role::Admin]);
+    let task = service.create_task(&key, noop(service)).await.expect("created").id;
+    key.principal.limits = Some(KeyLimits { labels: vec!["team=qa".into()], ..KeyLimits::default() }.into());
+    key.idempotency = Some(Idempotency { key: "once".into(), digest: [0; 32] });
+    let results = [
+        service.update_task(&key, task, None, noop(service)).await.map(drop),
+        service.run_task(&key, task).await.map(drop),
+        service.delete_task(&key, task, None).await,
+    ];
+    assert!(results.iter().all(|result| matches!(result, Err(ServiceError::NoSuchTask))), "{results:?}");
 }
