@@ -8,6 +8,8 @@ pub mod backup;
 pub mod bench;
 pub mod command_line;
 pub mod config;
+#[cfg(all(test, target_os = "linux"))]
+mod cost;
 mod csv;
 mod duration;
 pub mod executor;

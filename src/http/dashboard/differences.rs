@@ -136,4 +136,23 @@ mod tests {
         assert_eq!(told.collect::<Vec<_>>(), expected);
         assert_eq!(between(&before, &before, false), []);
     }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_cost_of_comparing_the_largest_definitions_is_bounded() {
+        use crate::cost::{Budget, Generator, check};
+        let input = |generator: &mut Generator| {
+            let mut definition = || {
+                let prefix = "A".repeat(170);
+                let env: BTreeMap<_, _> =
+                    (0..1_024).map(|_| (prefix.clone() + &generator.word(8), "a")).collect();
+                json!({ "action": { "env": env } })
+            };
+            json!([definition(), definition()]).to_string()
+        };
+        check(Budget::new(200, 24), input, |text| {
+            let [before, after]: [Value; 2] = serde_json::from_str(text).expect("JSON");
+            assert_eq!(between(&before, &after, false).len(), 2_048);
+        });
+    }
 }

@@ -89,4 +89,16 @@ mod tests {
         assert_eq!(pieces("ä\u{1b}ü\u{1b}"), [piece("", false, "ä")], "a letter of two bytes");
         assert!(pieces("").is_empty());
     }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_cost_of_a_mebibyte_of_control_sequences_is_bounded() {
+        use crate::cost::{Budget, Generator, check};
+        let input = |generator: &mut Generator| {
+            let parts =
+                ["\u{1b}[1;31m", "\u{1b}[", "\u{1b}", ";;;;;;;;;;;;;;;;", "\u{1b}[mtext of one colour"];
+            generator.items(1 << 20, |generator| parts[generator.below(parts.len())].into())
+        };
+        check(Budget::new(800, 24), input, |text| assert!(pieces(text).len() > 10_000));
+    }
 }

@@ -3,6 +3,8 @@
 mod applying;
 mod bulk;
 mod calendars;
+#[cfg(target_os = "linux")]
+mod cost;
 mod dashboard;
 mod door;
 mod elsewhere;
