@@ -13,6 +13,8 @@ mod cost;
 mod csv;
 mod duration;
 pub mod executor;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 pub mod http;
 mod import;
 pub mod json;

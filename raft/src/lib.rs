@@ -56,6 +56,8 @@ mod disk;
 mod failure;
 mod formation;
 mod founding;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzzing;
 mod group;
 mod identity;
 mod inbound;

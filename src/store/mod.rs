@@ -10,6 +10,8 @@ mod conformance;
 mod database;
 mod encryption;
 mod files;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
 mod journal;
 mod lasting;
 mod leaves;

@@ -11,7 +11,7 @@
 //! snapshots.
 
 mod pending_syncs;
-mod record;
+pub(crate) mod record;
 
 use std::fmt::Debug;
 use std::io;
