@@ -175,3 +175,20 @@ async fn a_task_that_is_put_by_its_name_need_not_say_it_again() {
         assert_eq!(blank.problem(422, "invalid"), ["/name"]);
     }
 }
+
+#[actix_web::test]
+async fn many_names_find_the_existing_tasks_of_the_tenant_alone() {
+    let api = start();
+    let other = api.token("bob", "other", &[crate::security::Role::Admin]);
+    api.send(Ask::of(Method::POST, "/api/scheduled-tasks").json(&manual("t7")).token(&other))
+        .await
+        .expect(201);
+    let mut tasks: Vec<Value> = (0..80).map(|number| manual(&format!("t{number}"))).collect();
+    apply(&api, json!(tasks)).await.expect(200);
+    tasks[7] = interval("t7", "1h");
+    let again = apply(&api, json!(tasks)).await.expect(200);
+    assert_eq!(again["changed"], json!([named(&api, "t7").await["id"]]));
+    assert_eq!(names(&api).await.len(), 80);
+    api.create(manual("t9")).await;
+    assert_eq!(apply(&api, json!(tasks)).await.problem(422, "invalid"), ["/tasks/9/name"]);
+}
