@@ -2,6 +2,7 @@
 
 use actix_web::HttpResponse;
 use escapement_domain::limits::BULK_TASKS_MAX;
+use tokio::task::yield_now;
 
 use super::batch;
 use super::dto::bulk::BulkResult;
@@ -44,6 +45,7 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
                 Ok(task) => checked.push(task),
                 Err(found) => faults.extend(found.into_iter().take(FAULTS_MAX - faults.len())),
             }
+            yield_now().await;
         }
         if !faults.is_empty() {
             return Err(Problem::invalid_bulk(faults));
@@ -53,7 +55,7 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         created.into_iter().map(BulkOutcome::Created).collect()
     } else {
         let mut faults_left = FAULTS_MAX;
-        let check = |item| {
+        let mut check = |item| {
             call.service.check_new_among(&caller, item, "", &names).map_err(|mut faults| {
                 // Beyond the limit, each invalid item still gets one reason.
                 faults.truncate(faults_left.max(1));
@@ -62,8 +64,12 @@ pub(super) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
                 faults
             })
         };
-        let items = items.into_iter().map(check).collect();
-        call.service.create_tasks(&caller, items).await?
+        let mut checked = Vec::with_capacity(items.len());
+        for item in items {
+            checked.push(check(item));
+            yield_now().await;
+        }
+        call.service.create_tasks(&caller, checked).await?
     };
     Ok(HttpResponse::Ok().json(BulkResult::of(outcomes)))
 }

@@ -113,6 +113,7 @@ impl Service {
         let (names, fresh) = self.identify(caller, &sent.tasks).await;
         let (mut items, mut faults) = (Vec::new(), Vec::new());
         for (task, fresh) in sent.tasks.iter().zip(fresh) {
+            tokio::task::yield_now().await;
             let pointer: Arc<str> = task.pointer.as_str().into();
             match self.wish(caller, task, fresh, &names, &sent.delete) {
                 Ok(wish) => items.extend(wish.map(|wish| (pointer, wish))),
