@@ -70,6 +70,7 @@ impl Problem {
             }
             403 => "use a token with that role: `escapement token mint --role …`",
             404 => "see what there is with `task list`, `execution list` or `cluster status`",
+            409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",
             409 if self.code == "task_awaited" => {
                 "delete those tasks first, or let them run after others: `task update`"
             }

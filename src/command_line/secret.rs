@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use escapement_domain::limits::SECRET_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -83,7 +83,10 @@ pub(super) enum SecretCommand {
         scope: ScopeOptions,
     },
     /// Set who may use a secret, without changing its value
-    #[command(after_long_help = SCOPE_EXAMPLES)]
+    #[command(
+        after_long_help = SCOPE_EXAMPLES,
+        group = ArgGroup::new("change").args(["labels", "owners", "clear"]).multiple(true).required(true)
+    )]
     Scope {
         /// The secret's name
         #[arg(value_name = "NAME")]
@@ -91,7 +94,7 @@ pub(super) enum SecretCommand {
         #[command(flatten)]
         scope: ScopeOptions,
         /// Remove the scope
-        #[arg(long, conflicts_with_all = ["labels", "owners"], required_unless_present_any = ["labels", "owners"])]
+        #[arg(long, conflicts_with_all = ["labels", "owners"])]
         clear: bool,
     },
     /// List secrets, without their values

@@ -143,6 +143,6 @@ mod tests {
             assert_eq!(translated(&words(typed)), None, "{typed}");
         }
         let told = choices(&words("secret get key"));
-        assert_eq!(told.as_deref(), Some("The commands of `secret`: put, list, delete."));
+        assert_eq!(told.as_deref(), Some("The commands of `secret`: put, scope, list, delete."));
     }
 }

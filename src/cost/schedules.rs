@@ -19,7 +19,7 @@ const NOW: Timestamp = Timestamp(1_772_366_400_000);
 
 /// Searches through the most calendars, of which all but the last allow every instant.
 fn search(every: Span, mut calendar: Calendar) {
-    let mut calendars = vec![Arc::new(calendar.clone()); CALENDARS_PER_TASK_MAX - 1];
+    let mut calendars: Vec<_> = (1..CALENDARS_PER_TASK_MAX).map(|_| Arc::new(calendar.clone())).collect();
     calendar.mode = CalendarMode::Only;
     calendars.push(Arc::new(calendar));
     let action = Action::Queue { queue: "a".into(), payload: None };

@@ -153,7 +153,7 @@ impl Admission {
     pub(super) fn welcome(&self, token: &str, with: SignIn, request: &HttpRequest) -> Result<(), Problem> {
         let principal = self.holder_of(token, request).map_err(|error| self.refuse(request, error))?;
         if principal.limits.is_some() {
-            return Err(Problem::forbidden("this API key is limited, and opens no pages"));
+            return Err(Problem::forbidden("limited API keys cannot sign in to the dashboard"));
         }
         self.record(ActivityKind::SignedIn(with), Some(&principal), request);
         Ok(())

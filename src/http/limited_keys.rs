@@ -40,7 +40,12 @@ pub(super) async fn check(
 ) -> Result<(), Problem> {
     let Some(limits) = principal.limits.clone() else { return Ok(()) };
     let is_named = limits.calls.is_empty() || limits.calls.iter().any(|call| **call == *operation);
-    if !is_named || scope == Scope::UnlimitedKeysOnly {
+    if scope == Scope::UnlimitedKeysOnly {
+        return Err(Problem::forbidden(format!(
+            "this API key is limited, and a limited key cannot call {operation}"
+        )));
+    }
+    if !is_named {
         return Err(refused(&limits, operation));
     }
     if !limits.bounds_reach() {

@@ -15,8 +15,9 @@ use escapement_domain::task::definition::{Author, Definition};
 use super::Service;
 use super::builtin_rights::missing_rights;
 use super::caller::Caller;
+use super::concealing::texts;
 use super::validation::Fault;
-use crate::security::{Permission, Principal};
+use crate::security::{Permission, Principal, Reference, references};
 
 /// The format version that has authors, and scopes of secrets.
 pub(super) const FORMAT: u8 = 15;
@@ -87,13 +88,20 @@ impl Service {
         pointer: &str,
     ) -> Result<Option<Author>, Vec<Fault>> {
         let (author, faults) = match &definition.action {
-            action @ Action::Builtin { .. } if is_privileged(action) => (
-                Some(with_permissions(&caller.principal)),
-                missing_rights(&caller.principal, action, pointer),
-            ),
+            action @ Action::Builtin { .. } if is_privileged(action) => {
+                let mut faults = missing_rights(&caller.principal, action, pointer);
+                if faults.is_empty() && caller.principal.subject != owner {
+                    faults = self.rights_that_the_key_lacks(caller.tenant(), owner, action, pointer);
+                }
+                (Some(with_permissions(&caller.principal)), faults)
+            }
             Action::Http(_) | Action::Process(_) => {
                 let user = self.secret_user(caller, owner);
-                let faults = self.secrets_out_of_scope(caller.tenant(), &user, &definition.action, pointer);
+                let mut faults =
+                    self.secrets_out_of_scope(caller.tenant(), &user, &definition.action, pointer);
+                if *user.subject != *owner && !user.labels.is_empty() {
+                    faults.extend(borrowed_identity(owner, &definition.action, pointer));
+                }
                 // Most tasks need no author, and there may be millions of them.
                 let is_implied = *user.subject == *owner && user.labels.is_empty();
                 ((!is_implied).then_some(user), faults)
@@ -116,6 +124,17 @@ impl Service {
 /// Whether an action is a builtin operation that needs permissions.
 pub(super) fn is_privileged(action: &Action) -> bool {
     matches!(action, Action::Builtin { operation: Operation::Backup { .. } | Operation::Report { .. }, .. })
+}
+
+/// A validation error if the action requests an `id_token`, which would name the owner and not the editor.
+fn borrowed_identity(owner: &str, action: &Action, pointer: &str) -> Option<Fault> {
+    let requests_token =
+        |text: &str| references(text).iter().any(|(_, found)| matches!(found, Reference::IdToken(_)));
+    let (place, _) = texts(action).into_iter().find(|(_, text)| requests_token(text))?;
+    let detail = format!(
+        "an API key with a label limit cannot request an id_token in the name of the task's owner `{owner}`"
+    );
+    Some(Fault { pointer: format!("{pointer}{place}"), detail })
 }
 
 fn with_permissions(principal: &Principal) -> Author {

@@ -14,7 +14,7 @@ use escapement_domain::task::definition::{Author, Definition};
 use serde_json::Value;
 
 use super::Service;
-use super::authorship::is_privileged;
+use super::authorship::{is_privileged, key_of};
 use super::validation::Fault;
 use crate::security::{CustomRole, CustomRoles, Permission, Principal, Role};
 
@@ -159,6 +159,35 @@ impl Origin {
 }
 
 impl Service {
+    /// The validation errors for a builtin that somebody else saves for an owner which is an API key.
+    pub(super) fn rights_that_the_key_lacks(
+        &self,
+        tenant: &str,
+        owner: &str,
+        action: &Action,
+        pointer: &str,
+    ) -> Vec<Fault> {
+        let Some(key) = self.parts.machine.read(|replica| key_of(replica, tenant, owner).cloned()) else {
+            return Vec::new();
+        };
+        // The service does not know custom roles. They pass here, and are checked when an attempt starts.
+        let role = |name: &Arc<str>| {
+            CustomRoles::default().named(name).unwrap_or_else(|_| role_with(Permission::ALL.iter().copied()))
+        };
+        let roles = key.roles.iter().map(role).collect();
+        let key = Principal {
+            subject: owner.into(),
+            tenant: tenant.into(),
+            roles,
+            limits: Some(key.limits.into()),
+        };
+        let mut faults = missing_rights(&key, action, pointer);
+        for fault in &mut faults {
+            fault.detail.insert_str(0, &format!("not allowed for the task's owner `{owner}`: "));
+        }
+        faults
+    }
+
     /// Checks that an attempt may run its builtin operation with the parameters that it has after inputs were applied.
     /// `custom` are the roles that the configuration defines.
     ///
@@ -172,13 +201,14 @@ impl Service {
         check_backup_directory(&origin.definition.action, &order.action)?;
         let owner = origin.principal(vec![origin.permissions(custom)]);
         let granted = origin.granted();
+        let rights = match origin.author() {
+            _ if origin.key.is_some() => format!("for the task's owner `{}`", origin.owner),
+            Some(author) => format!("with the rights recorded when `{}` saved the task", author.subject),
+            None => "until the task's owner saves it again".to_owned(),
+        };
         for need in needs(&order.action).into_iter().filter(|need| !granted.contains(need)) {
-            need.check(&owner).map_err(|reason| {
-                format!(
-                    "/action/{}: not allowed for the task's owner `{}`: {reason}",
-                    need.field, origin.owner
-                )
-            })?;
+            need.check(&owner)
+                .map_err(|reason| format!("/action/{}: not allowed {rights}: {reason}", need.field))?;
         }
         Ok(())
     }

@@ -45,7 +45,15 @@ fn check_stored(
     match author {
         // A label key's task from before format 15 keeps the secrets that have no scope.
         None if scope.is_empty() => Ok(()),
-        Some(author) if *author.subject != *owner => check(&scope, author, name),
+        Some(author) if *author.subject != *owner => {
+            let tenant = replica.tenant_number(tenant);
+            let is_disabled =
+                tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &author.subject));
+            if is_disabled && !scope.is_empty() {
+                return Err(format!("`{}`, who last saved the task, is disabled or revoked", author.subject));
+            }
+            check(&scope, author, name)
+        }
         None | Some(_) => check(&scope, &as_it_is_now(replica, tenant, owner), name),
     }
 }
@@ -55,9 +63,14 @@ fn check(scope: &SecretScope, user: &Author, name: &str) -> Result<(), String> {
         return Ok(());
     }
     let subject = &user.subject;
+    let remedy = match scope.is_empty() {
+        true => {
+            "an API key with a label limit needs a scope that includes it, along with the secret's other users"
+        }
+        false => "an admin can replace the scope",
+    };
     Err(format!(
-        "`{subject}` is not in the scope of the secret `{name}`; an admin can change that with `escapement secret \
-         scope {name}`"
+        "`{subject}` is not in the scope of the secret `{name}`: {remedy} (`escapement secret scope`)"
     ))
 }
 
@@ -114,6 +127,17 @@ impl Service {
     pub(super) fn channel_secrets_out_of_scope(&self, caller: &Caller, channels: &str) -> Vec<Fault> {
         if manages_secrets(caller) {
             return Vec::new();
+        }
+        // A channel is not checked again, so it must not wait for a secret that may be created with a scope.
+        let exists = |name: &&str| {
+            self.parts.machine.read(|replica| {
+                let tenant = replica.tenant_number(caller.tenant());
+                tenant.is_some_and(|tenant| replica.security().secret(tenant, name).is_some())
+            })
+        };
+        if let Some(name) = secrets_named(channels).into_iter().find(|name| !exists(name)) {
+            let detail = format!("there is no secret `{name}`: it must be created before the notification");
+            return vec![Fault { pointer: "/channel".into(), detail }];
         }
         self.refusals(caller.tenant(), &caller.as_secret_user(), [("/channel".to_owned(), channels)])
     }

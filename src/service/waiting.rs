@@ -34,6 +34,10 @@ impl Wait {
 /// Lists what a task, which fires next for an instant, and its open executions wait for.
 pub(super) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now: Timestamp) -> Vec<Wait> {
     let mut waits = vec![of_phase(task, next, now)];
+    if replica.security().is_disabled(task.tenant, &task.owner) {
+        let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
+        waits.insert(0, Wait::of_task("owner_disabled", detail));
+    }
     // Workers outside the cluster come and go unannounced.
     let outside = matches!(task.rules.requirement, Requirement::Queue(_));
     let offered =

@@ -264,7 +264,7 @@ fn reporting(field: &Field<'_>, surroundings: &Surroundings<'_>, faults: &mut Fa
     if examines == Some(true) && !surroundings.audits {
         faults.add(
             format!("{}/compliance", field.pointer),
-            "who did what is for those to read who have the role admin",
+            "a compliance report requires the role admin (audit.read)",
         );
     }
     fields.finish("the parameters of a report", faults);

@@ -227,6 +227,7 @@ fn nothing_is_retried_or_started_for_a_disabled_owner() {
     for path in [format!("/api/scheduled-tasks/{signed}/run"), format!("/api/executions/{retrying}/retry")] {
         assert_eq!(admin.send("POST", &path, &[], None).expect(409)["code"], "owner_disabled");
     }
+    assert!(ask(&admin, &["task", "explain", &signed], None).expect(0).out.contains("`edd` is disabled"));
     assert!(items(&admin.get(&format!("/api/executions?task_id={signed}"))).is_empty());
     assert!(target.calls().is_empty());
 }
@@ -242,4 +243,24 @@ fn no_token_is_issued_for_a_disabled_owner_while_an_older_format_is_pinned() {
     admin.send("DELETE", "/api/api-keys/ci", &[], None).expect(204);
     assert_fails(&admin, &run(&admin, &task), "disabled or revoked");
     assert!(target.calls().is_empty());
+}
+
+#[test]
+fn an_edit_cannot_borrow_the_owners_identity_or_exceed_its_key() {
+    let development = Development::start();
+    let admin = development.api();
+    let limited = key(&admin, "qa", "admin", qa());
+    let refused = |api: &Api, id: &str, task: &Value| {
+        let reply = api.send("PUT", &format!("/api/scheduled-tasks/{id}"), &[], Some(&task.to_string()));
+        text(&reply.expect(422)["errors"][0], "pointer")
+    };
+    let mut signed = with(call("signed", &manual(), "https://billing.example/"), qa());
+    let of_admin = admin.create_id(&signed);
+    signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
+    assert_eq!(refused(&limited, &of_admin, &signed), "/action/headers/Authorization");
+    limited.create(&signed);
+
+    let of_key = limited.create_id(&with(builtin("report", "report", json!({})), qa()));
+    let compliance = with(builtin("report", "report", json!({ "compliance": true })), qa());
+    assert_eq!(refused(&admin, &of_key, &compliance), "/action/parameters/compliance");
 }

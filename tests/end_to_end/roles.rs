@@ -363,7 +363,7 @@ fn a_key_that_is_limited_to_calls_makes_no_other() {
     let token = format!("token={}", key.token.clone().expect("a key"));
     let form = ("Content-Type", "application/x-www-form-urlencoded");
     let page = acme.anonymous().send("POST", "/sign-in", &[form], Some(&token));
-    assert!(page.status == 200 && page.body.contains("opens no pages"), "{page:?}");
+    assert!(page.status == 200 && page.body.contains("cannot sign in"), "{page:?}");
 }
 
 #[test]

@@ -129,3 +129,32 @@ fn an_invalid_scope_is_refused_by_its_field() {
     }
     assert!(items(&admin.get("/api/secrets")).is_empty());
 }
+
+#[test]
+fn the_scope_of_a_revoked_editor_no_longer_opens_a_secret() {
+    let development = Development::start();
+    let target = Target::start();
+    let admin = development.api();
+    put(&admin, &json!({ "value": "some-value", "allow": qa() }), 201);
+    let task = admin.create_id(&with(call("sends", &manual(), &target.url("/ok")), qa()));
+    replace(&key(&admin, "qa", "admin", qa()), &task, &sending(&target));
+    await_status(&admin, &run(&admin, &task), "succeeded");
+    admin.send("DELETE", "/api/api-keys/qa", &[], None).expect(204);
+    assert_fails(&admin, &run(&admin, &task), "`key:qa`, who last saved the task, is disabled or revoked");
+}
+
+#[test]
+fn a_notification_cannot_name_a_secret_beyond_the_callers_scope() {
+    let development = Development::start();
+    let admin = development.api();
+    let limited = key(&admin, "notifier", "admin", json!({ "calls": ["put_notification"] }));
+    let channel = json!({ "type": "webhook", "url": "https://hooks.example/{{secrets.token}}" });
+    let body = json!({ "events": ["AlertRaised"], "channel": channel }).to_string();
+    let save =
+        |status| limited.send("PUT", "/api/notifications/n", &[], Some(&body)).expect(status).to_string();
+    assert!(save(422).contains("there is no secret `token`"));
+    put(&admin, &json!({ "value": "some-value", "allow": qa() }), 201);
+    assert!(save(422).contains(OUT_OF_SCOPE));
+    put(&admin, &json!({ "allow": { "owners": ["key:notifier"] } }), 200);
+    save(201);
+}

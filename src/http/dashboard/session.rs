@@ -1,6 +1,7 @@
 //! Who is signed in: a token in a cookie that no script can read, and that no other site has sent.
 
 use actix_web::error::InternalError;
+use actix_web::http::StatusCode;
 use actix_web::http::header::{COOKIE as COOKIES, HeaderMap, HeaderValue, SET_COOKIE};
 use actix_web::web::{Data, Form, Query};
 use actix_web::{FromRequest as _, HttpRequest, HttpResponse, ResponseError as _};
@@ -107,6 +108,9 @@ pub(super) async fn sign_in(
     let token = form.token.trim();
     match shared.admission.welcome(token, SignIn::Token, &request) {
         Ok(()) => with_token(&shared, token),
+        Err(problem) if problem.status == StatusCode::TOO_MANY_REQUESTS => {
+            sign_in_refusal(&shared, problem).error_response()
+        }
         Err(problem) => sign_in_page(&shared, problem.detail()),
     }
 }

@@ -213,6 +213,8 @@ async fn invalid_cookies_count_as_invalid_tokens_and_the_sign_in_form_stays_open
     let form = api.send(Ask::of(Method::GET, "/").header("Cookie", "escapement=expired")).await;
     assert!(form.status == 429 && form.header("retry-after").is_some(), "{}", form.text);
     assert!(form.text.contains("action=\"/sign-in\""), "{}", form.text);
+    let guess = request(Method::POST, "/sign-in", "expired").set_form([("token", "guess")]);
+    assert_eq!(call_service(&app, guess.to_request()).await.status(), 429);
     let valid = api.token("vera", "acme", &[Role::Viewer]);
     let sign_in = request(Method::POST, "/sign-in", "expired").set_form([("token", &valid)]);
     assert_eq!(call_service(&app, sign_in.to_request()).await.status(), 303);
