@@ -179,6 +179,9 @@ async fn count(
     for turn in slots.chunks(TASKS_PER_TURN) {
         for task in turn.iter().filter_map(|slot| tasks.get(*slot)) {
             forecast.add(task, calendars.named_by(task))?;
+            if !task.rules.calendars.is_empty() {
+                tokio::task::yield_now().await;
+            }
         }
         tokio::task::yield_now().await;
         while forecast.is_full() && forecast.count_some() {

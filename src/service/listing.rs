@@ -126,8 +126,15 @@ impl Service {
         let next = if found.len() > limit { found.get(limit.saturating_sub(1)) } else { None };
         let next = next.map(|(task, _)| task.id);
         found.truncate(limit);
-        let items = found.into_iter().map(|(task, calendars)| TaskView::of(&task, calendars, caller));
-        Ok(TaskPage { items: items.collect::<Result<_, _>>()?, next })
+        let mut items = Vec::with_capacity(found.len());
+        for (task, calendars) in found {
+            // Finding the next instant that calendars allow can take a long search.
+            if !calendars.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            items.push(TaskView::of(&task, calendars, caller)?);
+        }
+        Ok(TaskPage { items, next })
     }
 
     /// The first `wanted` tasks after one of them that fit, each with the calendars that it names, as this node has them.

@@ -75,6 +75,9 @@ async fn earliest(
                 continue;
             }
             let regular = task.rules.calendars.is_empty() && task.activity.overrides.is_empty();
+            if !regular {
+                tokio::task::yield_now().await;
+            }
             let next = if regular { task.next } else { Fires::of(task, calendars.named_by(task))?.next() };
             let Some(next) = next else { continue };
             let candidate = (next, task.id, task.slot);

@@ -434,7 +434,7 @@ pub struct Due {
     /// The instant that follows; `None` when there is none.
     pub next: Option<Timestamp>,
     /// The first of the instants that follow which no calendar forbids and nobody skips or moves: whether a missed one
-    /// is the latest is told by it.
+    /// is the latest is told by it. May be `None` if it lies in the future.
     pub next_allowed: Option<Timestamp>,
 }
 

@@ -101,7 +101,7 @@ impl Planned {
         let instants: Vec<Timestamp> = allowed.take(BACKFILL_INSTANTS_MAX + 1).collect();
         match instants.as_slice() {
             [] => {
-                let detail = match self.timetable.next_allowed_after(to).filter(|next| *next <= now) {
+                let detail = match self.timetable.allowed(Timestamp(to.0 + 1), now).next() {
                     Some(next) => {
                         format!("the task has no occurrence from {from} to {to}; the next one is {next}")
                     }

@@ -16,12 +16,15 @@ use crate::codec::CodecError;
 use crate::command::{Due, Passed, PassedCause};
 use crate::schedule::calendar::Calendar;
 use crate::schedule::{CalendarLookup, OVERDUE_STEPS_MAX, Rhythm, Schedule, ScheduleError, jitter_of};
-use crate::timestamp::Timestamp;
+use crate::timestamp::{Span, Timestamp};
 
 pub use super::misfire::is_made_good;
 
 /// How many instants are looked at to find one that the calendars allow.
 const SEARCH_STEPS_MAX: usize = 100_000;
+/// How far past the present a plan looks for an allowed instant. The decision only asks whether one is already due, so
+/// this covers the time until the command is applied.
+const LOOKAHEAD: Span = Span::minutes(1);
 
 /// A task's schedule within the bounds of its definition, and the calendars that narrow it.
 #[derive(Clone, Debug)]
@@ -94,7 +97,7 @@ impl Timetable {
         lookup: &mut CalendarLookup,
         after: Timestamp,
     ) -> Option<Timestamp> {
-        self.search(after, |instant| self.allows(lookup, instant))
+        self.search(after, Timestamp::MAX, |instant| self.allows(lookup, instant))
     }
 
     /// Whether no calendar forbids an instant.
@@ -102,10 +105,16 @@ impl Timetable {
         lookup.allows(&self.calendars, instant, self.schedule.zone())
     }
 
-    fn search(&self, after: Timestamp, mut wanted: impl FnMut(Timestamp) -> bool) -> Option<Timestamp> {
+    fn search(
+        &self,
+        after: Timestamp,
+        until: Timestamp,
+        mut wanted: impl FnMut(Timestamp) -> bool,
+    ) -> Option<Timestamp> {
         let next = |instant: &Timestamp| self.next_after(*instant);
         std::iter::successors(self.next_after(after), next)
             .take(SEARCH_STEPS_MAX)
+            .take_while(|instant| *instant <= until)
             .find(|instant| wanted(*instant))
     }
 
@@ -122,9 +131,8 @@ impl Timetable {
     /// The instants from `from` to `to`, both included, that no calendar forbids.
     pub fn allowed(&self, from: Timestamp, to: Timestamp) -> impl Iterator<Item = Timestamp> {
         let mut lookup = CalendarLookup::default();
-        let mut next = move |after: Timestamp| {
-            self.next_allowed_with(&mut lookup, after).filter(|instant| *instant <= to)
-        };
+        let mut next =
+            move |after: Timestamp| self.search(after, to, |instant| self.allows(&mut lookup, instant));
         std::iter::successors(next(Timestamp(from.0.saturating_sub(1))), move |instant| next(*instant))
     }
 
@@ -191,7 +199,7 @@ pub fn due(
     while let Some(instant) = candidate.filter(|_| items.len() < limit) {
         let jitter = match delay {
             Delay::Jittered => jitter_of(task.id, instant, task.rules.jitter),
-            Delay::Waived => crate::timestamp::Span(0),
+            Delay::Waived => Span(0),
         };
         if instant.plus(jitter) > now {
             break;
@@ -339,7 +347,7 @@ impl Plan<'_> {
         if self.is_regular() {
             next
         } else {
-            self.timetable.search(after, |instant| self.is_allowed(instant))
+            self.timetable.search(after, self.now.plus(LOOKAHEAD), |instant| self.is_allowed(instant))
         }
     }
 

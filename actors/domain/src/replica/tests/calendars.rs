@@ -155,3 +155,17 @@ fn calendars_and_what_names_them_survive_a_snapshot() {
     let in_use = world.client(Request::DeleteCalendar { name: "holidays".into() });
     assert!(matches!(in_use, Err(Rejection::CalendarInUse { .. })));
 }
+
+/// The scheduler plans for all tenants on one thread, and a calendar may forbid 100,000 instants in a row.
+#[test]
+fn a_plan_does_not_search_the_future_for_an_allowed_instant() {
+    use crate::task::plan::{Delay, due};
+    let mut world = World::new();
+    put(&mut world, "holidays", &["1970-01-02/1970-12-31"]);
+    let definition = daily(&["holidays"], MisfirePolicy::RunLatest);
+    let task = world.create(1, &definition, Some(DAY));
+    let timetable = world.timetable(task, &definition);
+    let items = due(world.task(task), 0, &timetable, Timestamp(DAY), Delay::Jittered, 64);
+    assert_eq!(timetable.next_allowed_after(Timestamp(DAY)), Some(Timestamp(365 * DAY)));
+    assert_eq!(items.iter().map(|item| item.next_allowed).collect::<Vec<_>>(), [None]);
+}
