@@ -104,7 +104,7 @@ impl Transcript {
         masking.finish(ending, &mut masked);
         self.0.split(stream, &masked, &mut pending);
         if !pending.is_empty() {
-            self.0.line(stream, &pending);
+            self.0.line(stream, pending.strip_suffix(b"\r").unwrap_or(&pending));
         }
     }
 }
@@ -119,7 +119,7 @@ impl Inner {
         for piece in bytes.chunks(READ_BYTES).flat_map(|chunk| chunk.split_inclusive(|byte| *byte == b'\n')) {
             pending.extend_from_slice(piece);
             if let Some(line) = pending.strip_suffix(b"\n") {
-                self.line(stream, line);
+                self.line(stream, line.strip_suffix(b"\r").unwrap_or(line));
                 pending.clear();
             } else if pending.len() >= LINE_BYTES_MAX {
                 let broken = broken_at(pending);
@@ -131,7 +131,6 @@ impl Inner {
 
     /// Takes a line of the attempt: to be written, or to be held as long as there is room for the latest.
     fn line(&self, stream: OutputStream, bytes: &[u8]) {
-        let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
         let text = String::from_utf8_lossy(bytes).into_owned();
         let chunk = OutputChunk { at: self.clock.now(), stream, text };
         let end = (self.bound / SHARE_OF_END).min(END_BYTES_MAX);
@@ -202,6 +201,12 @@ mod tests {
         assert_eq!(check(b"a\nb\r\n\nc", 1_000).await, ["a", "b", "", "c"]);
         assert_eq!(check(b"", 1_000).await, [] as [&str; 0]);
         assert_eq!(check(b"\xff!\n", 1_000).await, ["\u{fffd}!"]);
+    }
+
+    #[tokio::test]
+    async fn a_carriage_return_survives_the_split_of_a_long_line() {
+        let text = format!("{}end", "\r".repeat(3 * LINE_BYTES_MAX));
+        assert!(check(text.as_bytes(), 1 << 20).await.concat() == text);
     }
 
     #[tokio::test]
