@@ -110,6 +110,8 @@ fn with_items(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum BodyFormat {
     Json,
+    /// JSON under another name, such as `application/x-ndjson`. A string body is sent as the text that it holds.
+    JsonText,
     Form,
     Xml,
     Other,
@@ -128,6 +130,7 @@ impl BodyFormat {
             "application/xml" | "text/xml" => Self::Xml,
             kind if kind.ends_with("+json") => Self::Json,
             kind if kind.ends_with("+xml") => Self::Xml,
+            kind if kind.contains("json") => Self::JsonText,
             _ => Self::Other,
         }
     }

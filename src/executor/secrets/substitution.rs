@@ -40,6 +40,7 @@ pub(super) enum Place {
     UrlPath,
     UrlQuery,
     JsonString,
+    JsonTextBody,
     FormBody,
     XmlBody,
     XmlBodyCdata,
@@ -55,6 +56,7 @@ impl Place {
         let is_document =
             || matches!(&references(text.trim())[..], [(at, _)] if at.len() == text.trim().len());
         match BodyFormat::of(action) {
+            BodyFormat::JsonText if !is_document() => Self::JsonTextBody,
             BodyFormat::Form if !is_document() => Self::FormBody,
             BodyFormat::Xml if !is_document() => Self::XmlBody,
             _ => Self::JsonString,
@@ -94,6 +96,9 @@ impl Place {
             Self::JsonString => {
                 let quoted = quoted(value);
                 quoted[1..quoted.len() - 1].to_owned().into()
+            }
+            Self::JsonTextBody => {
+                Self::JsonString.encode(&Self::JsonString.encode(value)?)?.into_owned().into()
             }
             Self::XmlBody => xml_escaped(value)?.into(),
             Self::XmlBodyCdata => match xml_escaped(value)? {
@@ -318,6 +323,7 @@ mod tests {
         let form = "Application/X-WWW-Form-Urlencoded; charset=utf-8";
         for (content_type, body, expected) in [
             ("application/json", r#"{"k":"{{secrets.a}}"}"#, r#"{"k":"a+&\" ü"}"#),
+            ("application/x-ndjson", r#""[\"{{secrets.a}}\"]""#, r#""[\"a+&\\\" ü\"]""#),
             ("text/plain", r#""k={{secrets.a}}""#, r#""k=a+&\" ü""#),
             (form, r#""k={{secrets.a}}""#, r#""k=a%2B%26%22%20%C3%BC""#),
             (form, r#""{{secrets.a}}""#, r#""a+&\" ü""#),
