@@ -291,7 +291,7 @@ impl Document {
 }
 
 /// The text, without what stands before the host of a URL.
-fn without_passwords(text: &str) -> String {
+pub(super) fn without_passwords(text: &str) -> String {
     let mut parts = text.split("://");
     let mut shown = parts.next().unwrap_or_default().to_owned();
     for part in parts {

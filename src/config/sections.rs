@@ -7,7 +7,7 @@ use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_domain::codec::{OLDEST, VERSION};
 use escapement_domain::limits::{SLOTS_MAX, SPAN_MAX};
 
-use super::document::{Document, Section};
+use super::document::{Document, Section, without_passwords};
 use super::fault::Faults;
 use super::value::Entry;
 use super::{
@@ -80,7 +80,7 @@ impl Reader<'_> {
     }
 
     fn refuse(&mut self, key: &str, entry: &Entry, allowed: &str) {
-        let problem = format!("must be {allowed}; found {}", entry.shown);
+        let problem = format!("must be {allowed}; found {}", without_passwords(&entry.shown));
         self.faults.add(&entry.place, self.section.key(key), problem);
     }
 

@@ -39,6 +39,13 @@ fn check(more: &str, expected: &[&str]) {
 }
 
 #[test]
+fn an_invalid_url_is_quoted_without_its_password() {
+    let email = "[email]\nserver = \"smtp://u:hunter2@mail.example?tls=requird\"\nfrom = \"a@example.com\"\n";
+    let found = faults(&with(email), &[]).concat();
+    assert!(found.contains("smtp://***@mail.example") && !found.contains("hunter2"), "{found}");
+}
+
+#[test]
 fn a_small_file_gets_defaults_and_paths_beside_itself() {
     let config = parse(&with(""), &[]).expect("good");
     assert_eq!(config.cluster, "test");

@@ -130,7 +130,9 @@ impl Service {
             wanted.ways.restore(before);
         }
         if json(&wanted.ways)?.contains(&format!("\"{HIDDEN}\"")) || wanted.ways.has_masked_url() {
-            let detail = format!("`{HIDDEN}` stands for what is kept, and nothing is: write it out");
+            let detail = format!(
+                "`{HIDDEN}` keeps a stored credential only while the rest of the channel's address is unchanged: enter it again"
+            );
             return Err(ServiceError::Invalid { faults: vec![Fault { pointer: "/channel".into(), detail }] });
         }
         let (rule, channel) = (json(&wanted.rule)?, json(&wanted.ways)?);
