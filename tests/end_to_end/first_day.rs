@@ -92,7 +92,7 @@ fn tasks_are_shown_and_found_by_names_and_in_the_words_of_other_tools() {
     out("task create pools --queue q");
     assert!(out("get pools").contains("manual"), "a task of that name comes first");
     out("pool rm staging");
-    assert!(typed(&api, "secret get a").expect(2).err.contains("put, list, delete"));
+    assert!(typed(&api, "secret get a").expect(2).err.contains("put, scope, list, delete"));
     assert_eq!(out("cluster status -q"), "1\n");
 
     for option in [["create", "--after"], ["list", "--task"]] {
