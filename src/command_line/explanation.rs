@@ -1,10 +1,16 @@
 //! Output of `task next` and `task explain`: upcoming fires in the task's time zone, and why an occurrence
 //! ran or did not.
 
+use escapement_responses::monitors::Monitor;
 use escapement_responses::schedules::explanation::{Explanation, Fires, Occurrence};
 
-use super::screen::or_empty;
+use super::client::Client;
+use super::connection::Output;
+use super::failure::Failure;
+use super::response::ApiResponse;
+use super::screen::{Screen, or_empty};
 use super::table::{Narrow, Sheet, Table};
+use super::task_view::{add_pings, periodic_monitor, ping_schedule};
 use super::zone::Zone;
 
 /// Formats a task's next fires.
@@ -20,13 +26,33 @@ fn occurrences(occurrences: &[Occurrence], timezone: &str) -> String {
     if table.is_empty() { "not scheduled\n".into() } else { table.to_string() }
 }
 
-/// Formats an explanation.
-pub(super) fn explanation(response: &Explanation, _: Zone) -> String {
+/// Prints an explanation.
+pub(super) async fn print(
+    response: &ApiResponse,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let monitor = match screen.output {
+        Output::Json => None,
+        Output::Table => periodic_monitor(&response.parse::<Explanation>()?.task_id, client).await?,
+    };
+    screen.response(response, |explained, zone| explanation(explained, monitor.as_ref(), zone))
+}
+
+/// Formats an explanation. For a monitor with a period, its pings replace the occurrences of its trigger.
+fn explanation(response: &Explanation, monitor: Option<&Monitor>, zone: Zone) -> String {
     let mut sheet = Sheet::default();
-    sheet.line("fires", &response.schedule);
+    if let Some(period) = monitor.and_then(|monitor| monitor.period.as_ref()) {
+        let calendars = response.schedule.find("; ").map_or("", |start| &response.schedule[start..]);
+        sheet.line("expects", ping_schedule(period) + calendars);
+    } else {
+        sheet.line("fires", &response.schedule);
+    }
     sheet.line("state", &response.state);
     for wait in &response.waits_for {
-        sheet.line("now", &wait.detail);
+        if monitor.is_none() || !matches!(&*wait.reason.to_string(), "instant" | "due") {
+            sheet.line("now", &wait.detail);
+        }
     }
     if let Some(instant) = &response.instant {
         sheet.line("scheduled", format!("{} ({})", instant.at, instant.local));
@@ -34,6 +60,10 @@ pub(super) fn explanation(response: &Explanation, _: Zone) -> String {
         sheet.line("reason", &instant.explanation);
         sheet.line("execution", or_empty(&instant.execution_id));
         sheet.line("log index", or_empty(&instant.log_index));
+    }
+    if let Some(monitor) = monitor {
+        add_pings(&mut sheet, monitor, zone);
+        return sheet.to_string();
     }
     format!("{sheet}\n{}", occurrences(&response.next, &response.timezone))
 }
@@ -92,6 +122,6 @@ outcome    skipped
 reason     it was skipped: an earlier execution ran
 log index  7
 ";
-        assert_eq!(explanation(&read(response), UTC), format!("{expected}\n{TABLE}"));
+        assert_eq!(explanation(&read(response), None, UTC), format!("{expected}\n{TABLE}"));
     }
 }

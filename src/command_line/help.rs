@@ -33,6 +33,7 @@ escapement notification acknowledge ops nightly
 escapement notification acknowledge ops --incident 7
 escapement notification undelivered ops
 escapement notification resend ops
+escapement notification discard ops --message 812
 escapement notification replay ops --after 1200
 escapement notification delete ops
 escapement alert list

@@ -15,9 +15,10 @@ use super::completion::task_names;
 use super::document::read_json;
 use super::failure::Failure;
 use super::listing::ListOptions;
-use super::notification_view::{describe, show, table, undelivered_table};
+use super::notification_view::{describe, show, table, undelivered_count, undelivered_table};
 use super::parse_instant;
 use super::screen::{Screen, note};
+use super::table::visible;
 use super::task_ref::TaskRef;
 use super::zone::Zone;
 
@@ -46,7 +47,7 @@ pub(super) enum NotificationCommand {
     List(ListOptions),
     /// Show a notification, its incidents and its destinations
     Show(NotificationName),
-    /// Send a test message
+    /// Send a test message to every destination, including the escalation steps
     Test(NotificationName),
     /// Acknowledge one incident, or all of a task: stop reminders and escalations until it is resolved
     Acknowledge {
@@ -75,6 +76,14 @@ pub(super) enum NotificationCommand {
         notification: NotificationName,
         /// The message's number, as `notification undelivered` lists it [default: all]
         #[arg(value_name = "NUMBER")]
+        message: Option<u64>,
+    },
+    /// Discard undelivered messages without sending them
+    Discard {
+        #[command(flatten)]
+        notification: NotificationName,
+        /// The message's number, as `notification undelivered` lists it [default: all]
+        #[arg(long, value_name = "N")]
         message: Option<u64>,
     },
     /// Resend the notifications for everything after an event
@@ -175,23 +184,67 @@ impl NotificationName {
         }
     }
 
-    async fn resend(
+    /// Reads the notification to word a confirmation. A key may be allowed to change it but not to read it.
+    async fn try_fetch(&self, client: &Client) -> Option<Notification> {
+        client.fetch(&Request::get(self.path())).await.ok()
+    }
+
+    async fn test(&self, client: &Client) -> Result<(), Failure> {
+        let response = client.begin(&Request::post(self.subpath("test")).timeout(TEST_TIMEOUT)).await?;
+        if let Some(warning) = response.headers().get("escapement-warning") {
+            note(&format!("warning: {}", String::from_utf8_lossy(warning.as_bytes())));
+        }
+        note("the test message was accepted");
+        let Some(tested) = self.try_fetch(client).await.filter(|one| one.destinations.len() > 1) else {
+            return Ok(());
+        };
+        // The releases that do not report quiet hours do not test escalation steps either.
+        let has_tested_steps = tested.in_quiet_hours.is_some();
+        for destination in &tested.destinations {
+            let result = if destination.step == 0 || has_tested_steps { "accepted" } else { "not tested" };
+            note(&format!("  {}: {result}", visible(&destination.label())));
+        }
+        Ok(())
+    }
+
+    /// Resends or discards one undelivered message, or all of them.
+    async fn settle_undelivered(
         &self,
         client: &Client,
         screen: &mut Screen<'_>,
+        action: UndeliveredAction,
         message: Option<u64>,
     ) -> Result<(), Failure> {
+        // The response shows only the state afterwards.
+        let is_empty =
+            message.is_none() && self.try_fetch(client).await.is_some_and(|one| undelivered_count(&one) == 0);
+        let verb = match action {
+            UndeliveredAction::Resend => "resend",
+            UndeliveredAction::Discard => "discard",
+        };
         let number = message.map(|number| number.to_string());
-        let path = self.subpath("undelivered").into_iter().chain(number.as_deref()).chain(["resend"]);
+        let path = self.subpath("undelivered").into_iter().chain(number.as_deref()).chain([verb]);
         let request = Request::post(path).with_fresh_key()?;
         let response =
             client.execute(&request).await.map_err(|failure| self.advise(failure, "undelivered"))?;
         let what =
             message.map_or_else(|| "all undelivered messages".into(), |number| format!("message {number}"));
-        let line =
-            format!("queued {what} again; check the delivery: escapement notification show {}", self.name);
+        let line = match action {
+            _ if is_empty => format!("no undelivered messages: nothing to {verb}"),
+            UndeliveredAction::Resend => {
+                format!("queued {what} again; check the delivery: escapement notification show {}", self.name)
+            }
+            UndeliveredAction::Discard => format!("discarded {what}"),
+        };
         screen.confirmation(&response, &line)
     }
+}
+
+/// What to do with undelivered messages.
+#[derive(Clone, Copy)]
+enum UndeliveredAction {
+    Resend,
+    Discard,
 }
 
 impl ChannelOptions {
@@ -240,15 +293,7 @@ impl NotificationCommand {
             Self::Show(notification) => {
                 screen.response(&client.execute(&Request::get(notification.path())).await?, show)
             }
-            Self::Test(notification) => {
-                let response =
-                    client.begin(&Request::post(notification.subpath("test")).timeout(TEST_TIMEOUT)).await?;
-                if let Some(warning) = response.headers().get("escapement-warning") {
-                    note(&format!("warning: {}", String::from_utf8_lossy(warning.as_bytes())));
-                }
-                note("the test message was accepted");
-                Ok(())
-            }
+            Self::Test(notification) => notification.test(client).await,
             Self::Acknowledge { notification, task, incident, until } => {
                 let (collection, id) = match (task, incident) {
                     (Some(task), _) => ("problems", task.find(client).await?.to_string()),
@@ -264,7 +309,12 @@ impl NotificationCommand {
                 let request = page.page(Request::get(notification.subpath("undelivered")));
                 screen.list(&client.execute(&request).await?, undelivered_table)
             }
-            Self::Resend { notification, message } => notification.resend(client, screen, message).await,
+            Self::Resend { notification, message } => {
+                notification.settle_undelivered(client, screen, UndeliveredAction::Resend, message).await
+            }
+            Self::Discard { notification, message } => {
+                notification.settle_undelivered(client, screen, UndeliveredAction::Discard, message).await
+            }
             Self::Replay { notification, after } => {
                 let request = Request::post(notification.subpath("replay"))
                     .with_fresh_key()?

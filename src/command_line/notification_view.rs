@@ -85,7 +85,7 @@ pub(super) fn failing_section(failing: &[FailingDestination], zone: Zone) -> Str
     format!("failing destinations\n{table}next: escapement notification show {}\n", first.notification)
 }
 
-fn undelivered_count(notification: &Notification) -> u64 {
+pub(super) fn undelivered_count(notification: &Notification) -> u64 {
     notification.destinations.iter().map(|destination| destination.undelivered).sum()
 }
 
@@ -126,10 +126,19 @@ pub(super) fn show(notification: &Notification, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("name", name);
     sheet.line("channel", describe(&notification.channel));
+    for (step, escalation) in (1..).zip(&notification.escalate) {
+        let line = format!("after {}: {}", escalation.after, describe(&escalation.channel));
+        sheet.line(&format!("step {step}"), line);
+    }
     sheet.line("events", notification.events.join(", "));
     sheet.line("tasks", notification.tasks.names.join(", "));
     sheet.line("after failures", notification.after_failures.to_string());
     sheet.line("remind every", &notification.remind_every);
+    sheet.line("late after", &notification.late_after);
+    sheet.line("calendars", notification.calendars.join(", "));
+    if let Some(is_quiet) = notification.in_quiet_hours.filter(|_| !notification.calendars.is_empty()) {
+        sheet.line("quiet hours", if is_quiet { "in effect: messages are held" } else { "not in effect" });
+    }
     sheet.line("last sent", last_sent(notification, zone));
     sheet.line("delivery error", delivery_error(notification));
     let mut parts = vec![sheet.to_string()];
@@ -144,10 +153,16 @@ pub(super) fn show(notification: &Notification, zone: Zone) -> String {
     if undelivered_count(notification) > 0 {
         parts.push(format!(
             "list the undelivered messages: escapement notification undelivered {name}\n\
-             send them again: escapement notification resend {name}\n"
+             send them again: escapement notification resend {name}\n\
+             or discard them: escapement notification discard {name}\n"
         ));
     }
     parts.join("\n")
+}
+
+/// Who acknowledged, and until when if it is a snooze.
+fn acknowledger(by: &str, until: Option<&String>, zone: Zone) -> String {
+    until.map_or_else(|| by.to_owned(), |until| format!("{by} until {}", short_time(until, zone)))
 }
 
 fn incident_table(incidents: &[Incident], zone: Zone) -> String {
@@ -156,7 +171,13 @@ fn incident_table(incidents: &[Incident], zone: Zone) -> String {
         .narrowing(&[Narrow::Below("REASON"), Narrow::NoYear("SINCE"), Narrow::Cut("SUBJECT")]);
     for incident in incidents {
         let state = match (&incident.acknowledged_by, &incident.reported_at, incident.escalation_step) {
-            (Some(by), ..) => format!("{} by {by}", incident.state),
+            (Some(by), ..) => {
+                format!(
+                    "{} by {}",
+                    incident.state,
+                    acknowledger(by, incident.acknowledged_until.as_ref(), zone)
+                )
+            }
             (None, None, _) => format!("{}, not reported", incident.state),
             (None, Some(_), 0) => incident.state.to_string(),
             (None, Some(_), step) => format!("{}, at step {step}", incident.state),
@@ -183,7 +204,12 @@ fn failing_task_table(problems: &[FailingTask], zone: Zone) -> String {
             problem.task_name.as_ref().unwrap_or(&problem.task_id).clone(),
             problem.failures.to_string(),
             short_time(&problem.since, zone),
-            or_empty(&problem.acknowledged_by),
+            or_empty(
+                &problem
+                    .acknowledged_by
+                    .as_ref()
+                    .map(|by| acknowledger(by, problem.acknowledged_until.as_ref(), zone)),
+            ),
         ]);
     }
     table.to_string()

@@ -26,7 +26,7 @@ use super::response::ApiResponse;
 use super::screen::{Screen, note, short_time};
 use super::table::visible;
 use super::task_ref::TaskRef;
-use super::task_view::{Names, sheet, table};
+use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, sheet, table};
 use super::zone::Zone;
 use super::{explanation, parse_instant, ping, system, value_name};
 
@@ -254,14 +254,7 @@ impl TaskCommand {
                 create(client, screen, task, idempotency_key).await
             }
             Self::List(options) => options.run(client, screen).await,
-            Self::Show(task) => {
-                let response = client.execute(&Request::get(task.find(client).await?.path(&[]))).await?;
-                let names = match screen.output {
-                    Output::Json => Names::default(),
-                    Output::Table => Names::look_up(&[response.parse()?], client).await?,
-                };
-                screen.response(&response, |task, zone| sheet(task, &names, zone))
-            }
+            Self::Show(task) => show(client, screen, task.find(client).await?).await,
             Self::Update { task, definition, file, if_version } => {
                 let response =
                     update(client, task.find(client).await?, &definition, file, if_version).await?;
@@ -311,13 +304,26 @@ impl TaskCommand {
                 let request = Request::get(task.find(client).await?.path(&["explain"]))
                     .query("at", at)
                     .query("count", Some(count));
-                screen.response(&client.execute(&request).await?, explanation::explanation)
+                explanation::print(&client.execute(&request).await?, client, screen).await
             }
             Self::Ping(task) => ping::run(task.find(client).await?, client, screen).await,
             Self::Occurrence(command) => command.run(client, screen).await,
             Self::Backfill(command) => command.run(client, screen).await,
         }
     }
+}
+
+async fn show(client: &Client, screen: &mut Screen<'_>, task: ResolvedTask) -> Result<(), Failure> {
+    let response = client.execute(&Request::get(task.path(&[]))).await?;
+    let (mut names, mut monitor) = (Names::default(), None);
+    if screen.output == Output::Table {
+        let task: Task = response.parse()?;
+        if ping_period(&task).is_some() {
+            monitor = periodic_monitor(&task.id, client).await?;
+        }
+        names = Names::look_up(&[task], client).await?;
+    }
+    screen.response(&response, |task, zone| sheet(task, &names, monitor.as_ref(), zone))
 }
 
 /// Replaces a task with the file's or its current definition, with the options applied.
@@ -387,9 +393,10 @@ fn print_warnings(response: &ApiResponse, output: Output) -> Result<(), Failure>
 }
 
 pub(super) fn changed(what: &str, task: &Task, zone: Zone) -> String {
-    let next = match &task.next_fire_at {
-        Some(next) => format!("fires next at {} ({})", short_time(next, zone), zone.name()),
-        None => "not scheduled".into(),
+    let next = match (&task.next_fire_at, ping_period(task)) {
+        (Some(_), Some(period)) => format!("expects {}", ping_schedule(period)),
+        (Some(next), None) => format!("fires next at {} ({})", short_time(next, zone), zone.name()),
+        (None, _) => "not scheduled".into(),
     };
     format!("{what} task {} ({}), version {}, {next}\n", task.id, task.definition.name, task.version)
 }

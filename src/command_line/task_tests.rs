@@ -29,7 +29,7 @@ ID                                    NAME     STATE   TRIGGER                  
 
 #[test]
 fn a_sheet_leaves_out_what_is_not_set() {
-    let sheet = sheet(&task(), &Names::default(), UTC);
+    let sheet = sheet(&task(), &Names::default(), None, UTC);
     assert!(sheet.contains("labels     team=qa,tier=1\n"), "{sheet}");
     assert!(sheet.contains("next fire  2026-03-02 01:00:00.000 +00:00\n"), "{sheet}");
     for absent in ["description", "calendars", "runs at most", "last execution"] {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::monitor::QUEUE as PING_QUEUE;
+use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
 use serde_json::json;
 
@@ -40,6 +42,36 @@ impl Names {
     }
 }
 
+/// The period of a monitor that counts from its last ping. The occurrences of its trigger mean nothing.
+pub(super) fn ping_period(task: &Task) -> Option<&str> {
+    let definition = &task.definition;
+    let is_monitor = definition.action["queue"] == PING_QUEUE && definition.queue_timeout.is_some();
+    (is_monitor && definition.trigger.kind == "interval").then_some(definition.trigger.every.as_str())
+}
+
+/// Describes the schedule of a monitor with a period.
+pub(super) fn ping_schedule(period: &str) -> String {
+    format!("a ping every {period}, counted from the last ping")
+}
+
+/// Adds when a monitor was last pinged, and when its next ping is due.
+pub(super) fn add_pings(sheet: &mut Sheet, monitor: &Monitor, zone: Zone) {
+    sheet.line("last ping", exact_time(&monitor.last_ping_at, zone));
+    sheet.line("ping due", exact_time(&monitor.expected_at, zone));
+}
+
+/// Fetches a task's monitor if it has a period.
+///
+/// # Errors
+/// [`Failure`], unless the node has no such monitor or the token may not read it.
+pub(super) async fn periodic_monitor(task_id: &str, client: &Client) -> Result<Option<Monitor>, Failure> {
+    match client.fetch::<Monitor>(&Request::get(["api", "monitors", task_id])).await {
+        Ok(monitor) => Ok(Some(monitor).filter(|monitor| monitor.period.is_some())),
+        Err(Failure::Refused(problem)) if problem.status < 500 => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
 /// Tasks, a row each.
 pub(super) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
     if tasks.is_empty() {
@@ -59,7 +91,7 @@ pub(super) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
             shortened(&task.definition.name),
             task.definition.state.clone(),
             shortened(&trigger(&task.definition.trigger, names)),
-            short_time(&task.next_fire_at, zone),
+            short_time(task.next_fire_at.as_ref().filter(|_| ping_period(task).is_none()), zone),
             or_dash(&task.last_execution.as_ref().map(|last| &last.status)),
         ]);
     }
@@ -82,7 +114,7 @@ fn trigger(trigger: &TriggerFields, names: &Names) -> String {
 }
 
 /// One task, a line for each field that is set.
-pub(super) fn sheet(task: &Task, names: &Names, zone: Zone) -> String {
+pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone: Zone) -> String {
     let definition = &task.definition;
     let mut sheet = Sheet::default();
     sheet.line("id", &task.id);
@@ -94,8 +126,15 @@ pub(super) fn sheet(task: &Task, names: &Names, zone: Zone) -> String {
     if let Some(until) = &task.paused_until {
         sheet.line("paused until", short_time(until, zone));
     }
-    sheet.line("trigger", trigger(&definition.trigger, names));
-    sheet.line("next fire", exact_time(&task.next_fire_at, zone));
+    if let Some(period) = ping_period(task) {
+        sheet.line("trigger", ping_schedule(period));
+    } else {
+        sheet.line("trigger", trigger(&definition.trigger, names));
+        sheet.line("next fire", exact_time(&task.next_fire_at, zone));
+    }
+    if let Some(monitor) = monitor {
+        add_pings(&mut sheet, monitor, zone);
+    }
     if let Some(last) = &task.last_execution {
         sheet.line("last execution", format!("{} {}", last.id, last.status));
     }

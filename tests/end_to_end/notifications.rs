@@ -203,7 +203,9 @@ fn an_unacknowledged_incident_is_escalated() {
     until("the second channel is notified of the other task", || !target.calls_to("/ok/second").is_empty());
     let notified = &events(&target.calls_to("/ok/second"))[0];
     assert_eq!(text(notified, "subject"), "alone");
-    assert_eq!(notified["data"]["subjects"][0]["error"], "not acknowledged for 10s");
+    let subject = &notified["data"]["subjects"][0];
+    assert!(text(subject, "error").starts_with("not acknowledged for 1"), "{subject}");
+    assert!(text(subject, "cause").contains("exit code 3"), "{subject}");
 }
 
 #[test]
@@ -227,6 +229,8 @@ fn the_link_in_a_message_is_enough_to_acknowledge_an_incident() {
     assert_eq!(reader.send("POST", path, &form, Some("period=1h")).status, 303);
     assert_eq!(text(&problem(), "acknowledged_by"), "a reader of hook");
     assert!(problem()["acknowledged_until"].is_string());
+    let shown = run_cli(&api, &["notification", "show", "hook"], None).expect(0).out;
+    assert!(shown.contains("acknowledged by a reader of hook until 2"), "{shown}");
     assert_eq!(reader.send("GET", &format!("{path}x"), &[], None).status, 404, "a forged link");
 }
 
@@ -253,9 +257,17 @@ fn messages_held_by_a_calendar_are_sent_afterwards() {
     until("one channel is notified immediately", || !target.calls_to("/ok/night").is_empty());
     until("both failures wait", || !api.get("/api/notifications/day")["problems"][1].is_null());
     assert!(target.calls_to("/ok/day").is_empty());
+    let show = || run_cli(&api, &["notification", "show", "day"], None).expect(0).out;
+    assert!(show().contains("asleep") && show().contains("in effect: messages are held"), "{}", show());
+    let refusal = api.send("DELETE", "/api/calendars/asleep", &[], None).expect(409);
+    assert_eq!(refusal["code"], "calendar_in_use");
+    assert!(text(&refusal, "detail").contains("notifications: day;"), "{refusal}");
     calendar("1999-12-31");
+    assert!(show().contains("not in effect"), "{}", show());
     until("the other channels are notified afterwards", || !target.calls_to("/ok/day").is_empty());
     assert_eq!(events(&target.calls_to("/ok/day"))[0]["data"]["count"], 2, "in one message");
+    api.send("DELETE", "/api/notifications/day", &[], None).expect(204);
+    api.send("DELETE", "/api/calendars/asleep", &[], None).expect(204);
 }
 
 #[test]
@@ -274,4 +286,94 @@ fn a_task_can_opt_in_to_a_notification() {
     until("its own notification is sent", || !target.calls().is_empty());
     let notified: Vec<String> = events(&target.calls()).iter().map(|event| text(event, "subject")).collect();
     assert_eq!(notified, ["loud"]);
+}
+
+#[test]
+fn a_test_reaches_every_escalation_step_and_reports_each() {
+    let target = Target::start();
+    let development = Development::start();
+    let api = development.api();
+    let webhook = |path: &str| json!({ "type": "webhook", "url": target.url(path) });
+    let steps = json!([{ "after": "15m", "channel": webhook("/second") }]);
+    put(&api, "hook", &json!({ "channel": webhook("/ok"), "escalate": steps, "late_after": "7m" }));
+    target.set_status("/second", 410);
+    let refused = run_cli(&api, &["notification", "test", "hook"], None).expect(1).err;
+    for part in ["1 of 2 destinations failed", "webhook: accepted", "webhook (step 1): ", "410"] {
+        assert!(refused.contains(part), "{part}: {refused}");
+    }
+    target.set_status("/second", 200);
+    let accepted = run_cli(&api, &["notification", "test", "hook"], None).expect(0).err;
+    assert!(accepted.contains("webhook (step 1): accepted"), "{accepted}");
+    assert_eq!([target.calls_to("/ok").len(), target.calls_to("/second").len()], [2, 2]);
+    let shown = run_cli(&api, &["notification", "show", "hook"], None).expect(0).out;
+    assert!(shown.contains("after 15m: webhook") && shown.contains(" 7m\n"), "{shown}");
+}
+
+#[test]
+fn a_step_that_waits_for_an_earlier_one_pages_with_the_reason_and_the_real_delay() {
+    let target = Target::start();
+    let development = Development::start();
+    let api = development.api();
+    let webhook = json!({ "type": "webhook", "url": target.url("/ok") });
+    let pager = json!({ "type": "pagerduty", "routing_key": "key", "url": target.url("/ok/pager") });
+    let steps = json!([{ "after": "2s", "channel": webhook }, { "after": "1s", "channel": pager }]);
+    put(&api, "hook", &json!({ "channel": webhook, "escalate": steps }));
+    run(&api, &api.create_id(&script("broken", &manual(), "exit 3")));
+    until("the second step is paged", || !target.calls_to("/ok/pager").is_empty());
+    let summary = text(&events(&target.calls_to("/ok/pager"))[0]["payload"], "summary");
+    assert!(summary.contains("exit code 3; not acknowledged for "), "{summary}");
+    assert!(!summary.ends_with("for 1s"), "{summary}");
+}
+
+#[test]
+fn undelivered_messages_can_be_discarded() {
+    let target = Target::start();
+    let development = Development::start();
+    let api = development.api();
+    put(&api, "hook", &json!({ "channel": { "type": "webhook", "url": target.url("/status/410") } }));
+    let cli = |arguments: &[&str]| run_cli(&api, &[&["notification"], arguments].concat(), None);
+    assert_eq!(cli(&["resend", "hook"]).expect(0).out, "no undelivered messages: nothing to resend\n");
+    run(&api, &api.create_id(&script("broken", &manual(), "exit 3")));
+    let undelivered = || items(&api.get("/api/notifications/hook/undelivered"));
+    until("the message is refused", || undelivered().len() == 1);
+    let number = undelivered()[0]["number"].to_string();
+    let discard = || cli(&["discard", "hook", "--message", &number]);
+    assert_eq!(discard().expect(0).out, format!("discarded message {number}\n"));
+    assert!(undelivered().is_empty());
+    assert!(discard().expect(1).err.contains("notification undelivered hook"));
+    assert_eq!(cli(&["discard", "hook"]).expect(0).out, "no undelivered messages: nothing to discard\n");
+}
+
+#[test]
+fn a_monitor_with_a_period_is_shown_without_a_fixed_schedule() {
+    let development = Development::start();
+    let api = development.api();
+    for (arguments, shows_ping) in [
+        (&["task", "create", "backup", "--every", "1h", "--monitor"][..], false),
+        (&["task", "show", "backup"], true),
+        (&["task", "explain", "backup"], true),
+    ] {
+        let shown = run_cli(&api, arguments, None).expect(0).out;
+        assert!(shown.contains("a ping every 1h, counted from the last ping"), "{shown}");
+        assert_eq!(shown.contains("ping due"), shows_ping, "{shown}");
+        for fixed in ["next fire", "fires next", "next occurrence", "LOCAL"] {
+            assert!(!shown.contains(fixed), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn revoking_an_api_key_does_not_report_a_disabled_user() {
+    let cluster = Cluster::start(1);
+    let target = Target::start();
+    let api = cluster.any();
+    let channel = json!({ "type": "webhook", "url": target.url("/ok") });
+    put(&api, "security", &json!({ "events": ["UserDisabled"], "channel": channel }));
+    api.post("/api/api-keys", &json!({ "name": "ci", "roles": ["viewer"] })).expect(201);
+    api.send("DELETE", "/api/api-keys/ci", &[], None).expect(204);
+    api.post("/api/disabled-users", &json!({ "subject": "edd" })).expect(204);
+    until("a disabled user is notified", || !target.calls().is_empty());
+    let first = &events(&target.calls())[0]["data"];
+    assert_eq!(first["count"], 1, "{first}");
+    assert!(text(&first["subjects"][0], "error").starts_with("user edd"), "{first}");
 }

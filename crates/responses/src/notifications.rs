@@ -57,6 +57,9 @@ pub struct Notification<Scope = TaskScope, Route = Channel, Step = Escalation> {
     /// format version is below 17.
     #[serde(default)]
     pub destinations: Vec<Destination>,
+    /// Whether one of its calendars holds messages back now. Null while the cluster's format version is below 17.
+    #[serde(default)]
+    pub in_quiet_hours: Option<bool>,
 }
 
 /// The state of an incident that is not resolved.
@@ -254,6 +257,7 @@ impl From<NotificationView> for Notification {
             problems: view.problems.into_iter().map(FailingTask::from).collect(),
             incidents: view.incidents.into_iter().map(Incident::from).collect(),
             destinations: view.destinations.into_iter().map(Destination::from).collect(),
+            in_quiet_hours: view.in_quiet_hours,
         }
     }
 }

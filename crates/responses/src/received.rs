@@ -10,7 +10,6 @@ use escapement_service::access::input::SecretScope;
 use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity};
 use escapement_service::limits::quota_input::QuotaBounds;
 use escapement_service::schedules::occurrence_input::Deed;
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -25,7 +24,7 @@ pub type OccurrenceOutcome = schedules::occurrence::OccurrenceOutcome<Occurrence
 /// An alert rule, as a client reads it.
 pub type Alert = alerts::Alert<TaskScopeFields>;
 /// A notification, as a client reads it.
-pub type Notification = notifications::Notification<TaskScopeFields, ChannelFields, IgnoredAny>;
+pub type Notification = notifications::Notification<TaskScopeFields, ChannelFields, EscalationFields>;
 
 /// The displayed fields of a task's definition. The action and the policy objects are displayed as JSON.
 #[derive(Debug, Deserialize)]
@@ -39,6 +38,7 @@ pub struct TaskFields {
     pub action: Value,
     pub inputs: BTreeMap<String, String>,
     pub timeout: String,
+    pub queue_timeout: Option<String>,
     pub deadline: Option<String>,
     pub retry: Value,
     pub circuit_breaker: Option<Value>,
@@ -105,6 +105,14 @@ pub struct OccurrenceFields {
 pub struct TaskScopeFields {
     /// The names of the selected tasks.
     pub names: Vec<String>,
+}
+
+/// The fields of an escalation step.
+#[derive(Debug, Deserialize)]
+#[allow(missing_docs, reason = "documented in `Escalation`")]
+pub struct EscalationFields {
+    pub after: String,
+    pub channel: ChannelFields,
 }
 
 /// The type and destination of a notification channel of any type.

@@ -1,14 +1,15 @@
 //! Builds a message from the changes in an outbox, and adds the details of their tasks and executions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
 
 use super::destinations::describe;
+use super::reasons::with_rounded_durations;
 use super::{IncidentReference, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
 use crate::executions::service::LogQuery;
@@ -20,7 +21,7 @@ const DETAILED_SUBJECTS_MAX: usize = 20;
 pub(super) const SUBJECTS_WITH_OUTPUT: usize = 3;
 const OUTPUT_LINES: usize = 8;
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Causes and failing destinations that an escalation lists.
+/// Failing destinations that an escalation lists.
 const NOTES_MAX: usize = 5;
 
 /// The id of a message, which every retry keeps.
@@ -92,6 +93,9 @@ pub(super) fn subject_of(tenant: &str, name: &str, change: &Change) -> Subject {
         failures: of.filter(|of| of.subject.kind == Kind::Failure).map_or(0, |of| of.count),
         since: of.map(|of| of.since),
         incident: of.map(reference),
+        alert_rule: of
+            .filter(|of| of.subject.kind == Kind::Alert && of.subject.task.is_some())
+            .map(|of| of.subject.name.to_string()),
         ..Subject::from(&change.detail)
     }
 }
@@ -116,16 +120,17 @@ impl From<&Detail> for Subject {
     }
 }
 
-/// Says in an escalation why it was sent. The subjects' own reasons move to the notes.
-fn explain_escalation(message: &mut Message, tracker: &Tracker, step: u8) {
-    let after = tracker.policy().escalate_after.get(usize::from(step).saturating_sub(1)).copied();
-    let explanation = format!("not acknowledged for {}", after.unwrap_or(Span::ZERO));
-    let mut causes = BTreeSet::new();
+/// Says in an escalation why it was sent. The time is measured, because a step can be later than its delay: it
+/// waits for the steps before it, for a snooze and for quiet hours.
+fn explain_escalation(message: &mut Message, tracker: &Tracker, step: u8, now: Timestamp) {
+    let reported: BTreeMap<u64, Timestamp> =
+        tracker.incidents().values().filter_map(|open| Some((open.number, open.reported_at?))).collect();
     for subject in message.subjects.iter_mut().chain(&mut message.more_subjects) {
-        let reason = std::mem::replace(&mut subject.reason, explanation.clone());
-        if !reason.is_empty() && causes.len() < NOTES_MAX && causes.insert(reason.clone()) {
-            message.notes.push(format!("{}: {reason}", subject.name));
-        }
+        subject.escalation = Some(match subject.incident.as_ref().and_then(|of| reported.get(&of.number)) {
+            Some(at) => format!("not acknowledged for {}", Span::seconds(now.since(*at).0 / 1_000)),
+            // The incident ended while the message waited.
+            None => "not acknowledged in time".into(),
+        });
     }
     let earlier = tracker.outboxes().values().filter(|outbox| outbox.destination().step < step);
     let failing =
@@ -150,7 +155,7 @@ impl NotificationService<'_> {
             self.refresh_alerts(&tracker, &mut message).await;
         }
         if message.phase == Phase::Escalated {
-            explain_escalation(&mut message, &tracker, outbox.destination().step);
+            explain_escalation(&mut message, &tracker, outbox.destination().step, self.now());
         }
         Some(message)
     }
@@ -164,7 +169,7 @@ impl NotificationService<'_> {
                 && let Some(reason) =
                     self.alert_service().current_alert_reason(&message.tenant, &about.name, about.task).await
             {
-                subject.reason = reason;
+                subject.reason = with_rounded_durations(&reason);
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::limits::gate_input;
 use crate::{NotificationInput, notifications};
 
 /// Response fields that are ignored when a client sends them back.
-const READ_ONLY: [&str; 9] = [
+const READ_ONLY: [&str; 10] = [
     "name",
     "version",
     "updated_at",
@@ -25,6 +25,7 @@ const READ_ONLY: [&str; 9] = [
     "problems",
     "incidents",
     "destinations",
+    "in_quiet_hours",
 ];
 /// Maximum addresses, names or arguments in one list.
 const LISTED_MAX: usize = 100;

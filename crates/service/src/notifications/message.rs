@@ -114,6 +114,21 @@ pub struct Subject {
     pub acknowledge_url: Option<String>,
     /// The incident that it belongs to.
     pub incident: Option<IncidentReference>,
+    /// The alert rule, if it is an alert about a task.
+    pub alert_rule: Option<String>,
+    /// Why its incident was escalated, if the message is an escalation.
+    pub escalation: Option<String>,
+}
+
+impl Subject {
+    /// The reason, followed by why it was escalated.
+    pub(super) fn explanation(&self) -> String {
+        match &self.escalation {
+            None => self.reason.clone(),
+            Some(escalation) if self.reason.is_empty() => escalation.clone(),
+            Some(escalation) => format!("{}; {escalation}", self.reason),
+        }
+    }
 }
 
 impl Message {

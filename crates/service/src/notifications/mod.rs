@@ -27,6 +27,7 @@ mod sending;
 pub(crate) mod service;
 mod signals;
 mod smtp;
+mod test_messages;
 pub(crate) mod undecryptable_channels;
 
 pub(crate) use channel::HIDDEN;

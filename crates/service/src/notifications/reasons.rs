@@ -30,7 +30,7 @@ pub(super) fn reason(record: &Record) -> String {
         }
         Event::TaskSkipped { reason, .. } => reason.explanation().into_owned(),
         Event::Alert(AlertEvent::Raised { finding, .. } | AlertEvent::Settled { finding, .. }) => {
-            finding.reason.to_string()
+            with_rounded_durations(&finding.reason)
         }
         Event::Placement(PlacementEvent::BreakerOpened { until: None, .. }) => {
             "it was opened manually".into()
@@ -38,10 +38,39 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Placement(PlacementEvent::BreakerOpened { failures, .. }) => {
             format!("{failures} attempts failed in a row")
         }
-        Event::Deadline(event) => event.overdue().map(|(reason, _)| reason).unwrap_or_default(),
+        Event::Deadline(event) => {
+            event.overdue().map(|(reason, _)| with_rounded_durations(&reason)).unwrap_or_default()
+        }
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),
     }
+}
+
+/// Rounds the durations in a sentence that the scheduler wrote: `6s262ms` to `6.3s`, and `2m6s262ms` to `2m6s`.
+/// Events keep the exact values. Not for a task's own error text.
+pub(super) fn with_rounded_durations(sentence: &str) -> String {
+    let round = |piece: &str| {
+        let word = piece.trim_end_matches([' ', ',', ';']);
+        rounded_duration(word).map_or_else(|| piece.to_owned(), |rounded| rounded + &piece[word.len()..])
+    };
+    sentence.split_inclusive(' ').map(round).collect()
+}
+
+/// `None` unless the word is a duration of over a second that has milliseconds.
+fn rounded_duration(word: &str) -> Option<String> {
+    let rest = word.strip_suffix("ms")?;
+    let whole = rest.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let millis: u16 = rest[whole.len()..].parse().ok()?;
+    let is_duration = whole.starts_with(|letter: char| letter.is_ascii_digit())
+        && whole.chars().all(|letter| letter.is_ascii_digit() || "dhms".contains(letter));
+    let Some(seconds) = whole.strip_suffix('s').and_then(|seconds| seconds.parse::<u8>().ok()) else {
+        return is_duration.then(|| whole.to_owned());
+    };
+    let tenths = u32::from(seconds) * 10 + (u32::from(millis) + 50) / 100;
+    Some(match tenths % 10 {
+        0 => format!("{}s", tenths / 10),
+        tenth => format!("{}.{tenth}s", tenths / 10),
+    })
 }
 
 fn security_reason(event: &SecurityEvent, actor: &str) -> String {
@@ -66,11 +95,10 @@ fn activity_reason(activity: &Activity) -> String {
     let count = activity.count;
     let what = match &activity.kind {
         ActivityKind::TokensRefused => format!("invalid tokens: {count}"),
-        ActivityKind::RequestsRefused { call, status } if call.is_empty() => {
-            format!("requests with status {status}: {count}")
-        }
         ActivityKind::RequestsRefused { call, status } => {
-            format!("requests to {call} with status {status}: {count}")
+            let requests = if count == 1 { "1 request".into() } else { format!("{count} requests") };
+            let call = if call.is_empty() { String::new() } else { format!(" ({call})") };
+            format!("status {status} for {requests}{call}")
         }
         ActivityKind::NodeAdded { node, .. }
         | ActivityKind::NodePromoted { node }
@@ -88,4 +116,21 @@ fn activity_reason(activity: &Activity) -> String {
         .filter(|address| !address.is_empty())
         .map(|address| format!(", from {address}"));
     format!("{what}{}{}", by.unwrap_or_default(), from.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_rounded_and_other_words_are_unchanged() {
+        for (sentence, expected) in [
+            ("ran for 6s262ms; the threshold is 1s", "ran for 6.3s; the threshold is 1s"),
+            ("ran for 2m6s262ms, but usually takes 1s999ms", "ran for 2m6s, but usually takes 2s"),
+            ("1h5ms", "1h"),
+            ("900ms in queue sms5ms, 2 items", "900ms in queue sms5ms, 2 items"),
+        ] {
+            assert_eq!(with_rounded_durations(sentence), expected);
+        }
+    }
 }

@@ -21,8 +21,7 @@ use super::incidents::{DestinationView, IncidentView, destination_views};
 use super::input::notification_name;
 use super::observation::Observer;
 use super::{
-    Channel, DeliveryWarning, HIDDEN, Message, NotificationService, Phase, ProblemLink, RenderedReport,
-    Routing, Rule, Subject,
+    Channel, HIDDEN, Message, NotificationService, Phase, ProblemLink, RenderedReport, Routing, Rule,
 };
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -62,6 +61,8 @@ pub struct NotificationView {
     pub incidents: Vec<IncidentView>,
     /// The delivery state of each destination. Empty below format 17.
     pub destinations: Vec<DestinationView>,
+    /// Whether one of its calendars holds messages back now. `None` below format 17.
+    pub in_quiet_hours: Option<bool>,
 }
 
 /// A failing task, as a notification sees it.
@@ -120,6 +121,18 @@ impl NotificationService<'_> {
         let find =
             |replica: &Replica| replica.notifications().get(replica.tenant_number(tenant)?, name).map(drop);
         self.deps.machine.read(find).is_some()
+    }
+
+    /// The names of a tenant's notifications that take quiet hours from a calendar.
+    pub(crate) fn users_of_calendar(self, tenant: &str, calendar: &str) -> Vec<Arc<str>> {
+        let uses = |stored: &StoredNotification| {
+            read_rule(stored).is_ok_and(|rule| rule.calendars.iter().any(|name| name == calendar))
+        };
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(tenant);
+            let all = tenant.into_iter().flat_map(|tenant| replica.notifications().of(tenant));
+            all.filter(|(_, stored)| uses(stored)).map(|(name, _)| name.clone()).collect()
+        })
     }
 
     /// Creates or replaces a notification, and returns whether it is new.
@@ -327,51 +340,6 @@ impl NotificationService<'_> {
         self.view_notification(caller, name)?.ok_or_else(|| no_such(name))
     }
 
-    /// Sends a test message through a notification's channel.
-    ///
-    /// # Errors
-    /// [`ServiceError::NotTaken`] if the channel did not accept the message.
-    pub async fn test_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
-        self.test_notification_with_warning(caller, name).await.map(drop)
-    }
-
-    /// As [`NotificationService::test_notification`], and returns the warning about the delivery, if there is one.
-    ///
-    /// # Errors
-    /// [`ServiceError::NotTaken`] when the channel did not accept the message.
-    pub async fn test_notification_with_warning(
-        self,
-        caller: &Caller,
-        name: &str,
-    ) -> Result<Option<DeliveryWarning>, ServiceError> {
-        caller.may(Permission::ManageNotifications)?;
-        self.require_notification(caller, name).await?;
-        let (_, routing) = self.find_notification(caller.tenant(), name)?.ok_or_else(|| no_such(name))?;
-        let subject = Subject {
-            name: super::message::TEST_TITLE.into(),
-            reason: format!("This is a test of the notification `{name}`."),
-            url: "/notifications".into(),
-            ..Subject::default()
-        };
-        let message = Message {
-            id: format!("{}/{name}/test/{}", caller.tenant(), self.fresh_command()),
-            tenant: caller.tenant().into(),
-            notification: name.into(),
-            event: "TaskFailed".into(),
-            at: self.now(),
-            count: 1,
-            subjects: vec![subject],
-            report: None,
-            phase: Phase::Notice,
-            more_subjects: Vec::new(),
-            notes: Vec::new(),
-        };
-        let delivered = self.attempt(caller, routing.channel, message).await;
-        let warning = delivered.map_err(|failure| ServiceError::NotTaken { reason: failure.error })?;
-        self.record_successful_test(&notifier(caller.tenant(), caller.correlation_id.clone()), name).await?;
-        Ok(warning)
-    }
-
     /// Sends a report through a notification's channel. Retries with the same `id` have the same message id.
     ///
     /// # Errors
@@ -453,6 +421,12 @@ impl NotificationService<'_> {
             tracker.as_ref().map(|one| self.incident_views(caller.tenant(), one)).unwrap_or_default();
         let destinations =
             tracker.as_ref().map(|one| destination_views(one, decrypted.as_ref().ok())).unwrap_or_default();
+        let in_quiet_hours = tracker.as_ref().and_then(|_| {
+            let is_quiet = |replica: &Replica| {
+                Some(replica.is_quiet(replica.tenant_number(caller.tenant())?, name, now))
+            };
+            self.deps.machine.read(is_quiet)
+        });
         let delayed = match tracker {
             Some(_) => destinations.iter().filter_map(|destination| destination.failing.clone()).min(),
             None => stored.delayed.clone(),
@@ -493,6 +467,7 @@ impl NotificationService<'_> {
             problems,
             incidents,
             destinations,
+            in_quiet_hours,
         }))
     }
 }

@@ -15,6 +15,7 @@ use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
 use escapement_domain::notification::NotificationEvent;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::jitter_of;
+use escapement_domain::security::{API_KEY_SUBJECT, SecurityEvent};
 use escapement_domain::timestamp::Span;
 
 use super::destinations::{channel_type, describe};
@@ -59,6 +60,14 @@ pub(super) fn bounded(mut detail: Detail) -> Detail {
     detail.name = cut(&detail.name, NAME_BYTES_MAX);
     detail.reason = cut(&detail.reason, SIGNAL_REASON_BYTES_MAX);
     detail
+}
+
+/// A destination in words. A mail channel has one destination for each recipient, and the others may work.
+fn describe_receiver(destination: &str) -> String {
+    match channel_type(destination) {
+        "email" => format!("a recipient of {}", describe(destination)),
+        _ => describe(destination),
+    }
 }
 
 /// Translates one batch of events.
@@ -107,6 +116,7 @@ impl<'a> Translator<'a> {
             Event::Alert(event) => self.read_alert(record, event),
             Event::Placement(event) => self.read_placement(record, event),
             Event::Notification(event) => self.read_delivery(record, event),
+            Event::Security(event) => self.follows_from_api_key(record, event),
             _ => self.read_task(record).await,
         };
         if !is_handled {
@@ -260,18 +270,34 @@ impl<'a> Translator<'a> {
                 if self.rule.notifies_on(DESTINATION_FAILING)
                     || !matches!(first, Some("program" | "queue" | "event"))
                 {
-                    let detail = detail(format!("{}: {error}", describe(destination)));
+                    let detail = detail(format!("{}: {error}", describe_receiver(destination)));
                     self.open(record, subject(destination), detail, true);
                 }
             }
             IncidentEvent::Recovered { destination, is_removed } => {
                 let outcome = if *is_removed { "was removed" } else { "accepts messages again" };
-                let detail = detail(format!("{} {outcome}", describe(destination)));
+                let detail = detail(format!("{} {outcome}", describe_receiver(destination)));
                 self.clear(record, subject(destination), detail, true);
             }
             _ => {}
         }
         true
+    }
+
+    /// Whether the event only repeats that an API key was revoked or created, which disables or enables the
+    /// key's subject.
+    fn follows_from_api_key(&self, record: &Record, event: &SecurityEvent) -> bool {
+        let (SecurityEvent::UserDisabled { subject, .. } | SecurityEvent::UserEnabled { subject, .. }) =
+            event
+        else {
+            return false;
+        };
+        let Some(name) = subject.strip_prefix(API_KEY_SUBJECT) else { return false };
+        // A key that is older than the event and still exists was disabled or enabled explicitly.
+        self.service.deps.machine.read(|replica| {
+            let mut keys = replica.security().api_keys_of(record.header.tenant);
+            !keys.any(|(known, key)| **known == *name && key.created_at < record.header.at)
+        })
     }
 
     /// Handles an event of a pair. An end without an incident is a notice.

@@ -49,14 +49,13 @@ impl Message {
 
     fn subject_document(&self, subject: &Subject, detail: &Detail) -> Value {
         let incident = subject.incident.as_ref();
-        json!({
+        let mut document = json!({
             "task_id": subject.task.map(|task| task.to_string()),
             "task_name": subject.name,
             "labels": if detail.has_labels { json!(subject.labels) } else { json!({}) },
             "execution_id": subject.execution.map(|execution| execution.to_string()),
             "scheduled_at": subject.scheduled_at.map(|at| at.to_string()),
             "attempts": subject.attempts,
-            "error": error(subject, detail.reason_bytes),
             "output": detail.output(subject),
             "failures_in_a_row": self.failures_of(subject),
             "failing_since": subject.since.map(|at| at.to_string()),
@@ -64,19 +63,29 @@ impl Message {
             "url": subject.url,
             "acknowledge_url": subject.acknowledge_url,
             "incident": incident.map(|incident| json!({ "number": incident.number, "kind": incident.kind })),
-        })
+        });
+        if let Some(rule) = &subject.alert_rule {
+            document["alert_rule"] = rule.as_str().into();
+        }
+        with_error(document, subject, detail.reason_bytes)
     }
 }
 
 fn compact_document(subject: &Subject, detail: &Detail) -> Value {
-    json!({
+    let document = json!({
         "task_id": subject.task.map(|task| task.to_string()),
         "task_name": subject.name,
-        "error": error(subject, detail.more_reason_bytes),
         "incident": subject.incident.as_ref().map(|incident| json!({ "number": incident.number })),
-    })
+    });
+    with_error(document, subject, detail.more_reason_bytes)
 }
 
-fn error(subject: &Subject, max_bytes: usize) -> Value {
-    if subject.reason.is_empty() { Value::Null } else { shortened(&subject.reason, max_bytes).into() }
+/// Adds `error`. Programs recognize an escalation by that field, so the problem's own reason is then `cause`.
+fn with_error(mut document: Value, subject: &Subject, max_bytes: usize) -> Value {
+    let field = |text: &str| if text.is_empty() { Value::Null } else { shortened(text, max_bytes).into() };
+    document["error"] = field(subject.escalation.as_ref().unwrap_or(&subject.reason));
+    if subject.escalation.is_some() {
+        document["cause"] = field(&subject.reason);
+    }
+    document
 }

@@ -80,11 +80,9 @@ fn a_title_names_the_subject_and_the_event() {
         ("TaskSkipped", &["a", "b"], 500, "a was skipped, and 499 more events"),
         ("TaskRecovered", &["nightly"], 1, "nightly recovered"),
         ("TaskOverdue", &["nightly"], 1, "nightly is overdue"),
-        ("AlertRaised", &["slow", "disk"], 2, "slow and another alert are firing"),
-        ("AlertDeleted", &["slow"], 1, "alert slow was deleted"),
         ("QueueUnattended", &["gpu", "a", "b"], 3, "queue gpu and 2 other queues have no worker"),
         ("BreakerOpened", &["db:80"], 1, "target db:80 is blocked by its circuit breaker"),
-        ("DestinationFailing", &["qa"], 1, "notification qa cannot deliver messages"),
+        ("DestinationFailing", &["qa"], 1, "notification qa has a failing destination"),
         ("UserDisabled", &["", ""], 2, "A user was disabled (2 times)"),
         ("TaskFailed", &[TEST_TITLE], 1, "Test notification from Escapement failed"),
         ("CalendarPut", &[""], 1, "CalendarPut"),
@@ -189,4 +187,50 @@ fn a_webhook_id_is_changed_only_if_it_is_invalid() {
     let changed = ["müller/a/1", "möller/a/1", "acme/a.b/1", " acme/a/1"].map(id);
     assert!(changed.iter().all(|id| id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')));
     assert_eq!(changed.iter().collect::<std::collections::BTreeSet<_>>().len(), changed.len());
+}
+
+#[test]
+fn an_alert_title_names_the_rule_and_its_task() {
+    let title = |event, names: &[&str], change: fn(&mut Subject)| {
+        let mut alert = message(event, names, names.len() as u64);
+        alert.subjects.iter_mut().for_each(change);
+        alert.title()
+    };
+    let without_task = |subject: &mut Subject| subject.task = None;
+    assert_eq!(title("AlertRaised", &["slow", "disk"], without_task), "slow and another alert are firing");
+    assert_eq!(title("AlertDeleted", &["slow"], without_task), "alert slow was deleted");
+    let with_rule = |subject: &mut Subject| subject.alert_rule = Some("slow".into());
+    assert_eq!(title("AlertRaised", &["nightly"], with_rule), "alert slow for nightly is firing");
+    assert_eq!(title("AlertSettled", &["nightly"], with_rule), "alert slow for nightly is no longer firing");
+    assert_eq!(title("AlertSettled", &["nightly"], |_| ()), "an alert for nightly is no longer firing");
+}
+
+#[test]
+fn a_resolved_incident_has_a_title_in_words() {
+    let title = |count| incidents(Phase::Resolved, "IncidentResolved", count).title();
+    assert_eq!(title(1), "t0 no longer has this problem");
+    assert_eq!(title(3), "t0 and 2 other tasks no longer have this problem");
+}
+
+#[test]
+fn a_task_that_was_only_late_does_not_recover() {
+    let first_is_late = |count| {
+        let mut ended = incidents(Phase::Resolved, "TaskRecovered", count);
+        ended.subjects[0].incident.as_mut().expect("an incident").kind = "late";
+        ended.subjects[0].failures = 0;
+        ended
+    };
+    assert_eq!(first_is_late(1).title(), "t0 succeeded after a late start");
+    assert_eq!(first_is_late(2).title(), "t0 and another task succeeded");
+    let text = first_is_late(2).text();
+    assert!(text.contains("the problem began at 1970") && text.contains("t1 recovered"), "{text}");
+}
+
+#[test]
+fn an_escalation_gives_the_reason_of_the_problem() {
+    let mut escalated = incidents(Phase::Escalated, "TaskFailed", 1);
+    escalated.subjects[0].escalation = Some("not acknowledged for 15m".into());
+    assert!(escalated.text().starts_with("t0 failed: exit code 3; not acknowledged for 15m\n"));
+    let subject = &escalated.document()["subjects"][0];
+    assert_eq!([&subject["error"], &subject["cause"]], ["not acknowledged for 15m", "exit code 3"]);
 }

@@ -43,7 +43,7 @@ impl Message {
         // An alert about one execution has that execution's task, and is still one alert.
         let distinct: BTreeSet<_> = self
             .all_subjects()
-            .map(|subject| (subject.task.filter(|_| noun == "task"), &subject.name))
+            .map(|subject| (subject.task.filter(|_| noun == "task"), &subject.name, &subject.alert_rule))
             .collect();
         // A message about incidents lists all its subjects, and counts how often their problems occurred.
         if self.phase == Phase::Notice && count > self.all_subjects().count() as u64 {
@@ -51,7 +51,10 @@ impl Message {
             return format!("{}, and {} more {events}", self.sentence(first), count - 1);
         }
         let times = if (distinct.len() as u64) < count { times } else { String::new() };
-        let (name, verb) = (self.name(first), plural(verb_phrase(&self.event)));
+        let verb = self.verb_phrase(first);
+        // Only recoveries differ in their verbs, and each of them is a success.
+        let is_shared = self.all_subjects().all(|subject| self.verb_phrase(subject) == verb);
+        let (name, verb) = (self.name(first), plural(if is_shared { verb } else { "succeeded" }));
         match distinct.len() - 1 {
             0 => format!("{}{times}", self.sentence(first)),
             1 => format!("{name} and another {noun} {verb}{times}"),
@@ -61,7 +64,11 @@ impl Message {
 
     /// The subject's name, with its type if it could be mistaken for a task.
     fn name(&self, subject: &Subject) -> String {
+        if let Some(rule) = &subject.alert_rule {
+            return format!("alert {rule} for {}", subject.name);
+        }
         match (noun(&self.event), &*self.event) {
+            ("alert", _) if subject.task.is_some() => format!("an alert for {}", subject.name),
             ("task", _) | (_, "AlertRaised" | "AlertSettled") => subject.name.clone(),
             (noun, _) => format!("{noun} {}", subject.name),
         }
@@ -72,7 +79,16 @@ impl Message {
         if subject.name.is_empty() {
             return unnamed_title(&self.event).to_owned();
         }
-        format!("{} {}", self.name(subject), verb_phrase(&self.event))
+        format!("{} {}", self.name(subject), self.verb_phrase(subject))
+    }
+
+    /// The verb phrase for one subject. A task that was only late has not failed, so it does not recover.
+    fn verb_phrase(&self, subject: &Subject) -> &str {
+        match (&*self.event, subject.incident.as_ref().map(|incident| incident.kind)) {
+            ("TaskRecovered", Some("late")) => "succeeded after a late start",
+            ("TaskRecovered", Some("overdue")) => "is no longer overdue",
+            (event, _) => verb_phrase(event),
+        }
     }
 
     /// The message as plain text.
@@ -109,7 +125,8 @@ impl Message {
     }
 
     fn describe(&self, subject: &Subject, detail: &Detail, text: &mut String) -> std::fmt::Result {
-        let reason = shortened(&subject.reason, detail.reason_bytes);
+        let explanation = subject.explanation();
+        let reason = shortened(&explanation, detail.reason_bytes);
         match &*reason {
             reason if self.is_test() => write_line(text, reason),
             "" => write_line(text, &self.sentence(subject)),
@@ -126,7 +143,7 @@ impl Message {
                 writeln!(text, "  {failed} {failures} times in a row, since {since}")?;
             }
             (Some(since), _, Phase::Escalated | Phase::Reminder) => writeln!(text, "  open since {since}")?,
-            (Some(since), _, Phase::Resolved) => writeln!(text, "  was open since {since}")?,
+            (Some(since), _, Phase::Resolved) => writeln!(text, "  the problem began at {since}")?,
             _ => {}
         }
         if let Some(next) = subject.next_fire_at {
@@ -181,14 +198,14 @@ fn verb_phrase(event: &str) -> &str {
         "TaskOnTime" => "is on time again",
         "TaskDeleted" | "AlertDeleted" => "was deleted",
         "AlertRaised" => "is firing",
-        "AlertSettled" => "returned to normal",
+        "AlertSettled" => "is no longer firing",
         "QueueUnattended" => "has no worker",
         "QueueAttended" => "is no longer waiting for a worker",
         "BreakerOpened" => "is blocked by its circuit breaker",
         "BreakerHalfOpened" => "is being probed by its circuit breaker",
         "BreakerClosed" => "is no longer blocked by its circuit breaker",
-        "DestinationFailing" => "cannot deliver messages",
-        "DestinationRecovered" => "can deliver messages again",
+        "DestinationFailing" => "has a failing destination",
+        "DestinationRecovered" => "no longer has this delivery problem",
         other => other,
     }
 }

@@ -63,8 +63,10 @@ fn event(routing_key: &str, action: &str, message: &Message, subject: &Subject) 
         .filter(|url| !url.is_empty())
         .map(|url| json!({ "href": url, "text": "Open in Escapement" }))
         .collect();
-    let reason = if subject.reason.is_empty() { String::new() } else { format!(": {}", subject.reason) };
-    let summary = format!("{}{reason}", message.title());
+    let summary = match subject.explanation() {
+        reason if reason.is_empty() => message.title(),
+        reason => format!("{}: {reason}", message.title()),
+    };
     let render = |detail: &Detail| {
         let event = json!({
             "routing_key": routing_key,
