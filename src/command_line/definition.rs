@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use super::client::Client;
 use super::completion::task_names;
 use super::failure::Failure;
+use super::screen::note;
 use super::task_ref::TaskRef;
 use super::time_input::parse_upcoming_in;
 use super::zone::Zone;
@@ -183,6 +185,7 @@ impl DefinitionOptions {
         for (name, value) in [("timeout", &self.timeout), ("description", &self.description)] {
             value.iter().for_each(|value| task.set(name, value));
         }
+        self.timeout_warning(task).into_iter().for_each(note);
         match self.deadline.as_deref() {
             Some("none") => drop(task.0.remove("deadline")),
             Some(deadline) => task.set("deadline", &deadline),
@@ -202,6 +205,18 @@ impl DefinitionOptions {
             });
         }
         Ok(())
+    }
+
+    /// Warns of a monitor's `--timeout` that equals the default, which the node cannot tell from none.
+    fn timeout_warning(&self, task: &Fields) -> Option<&'static str> {
+        let is_default =
+            |text: &str| escapement_formats::duration::parse(text).ok() == Some(Definition::TIMEOUT);
+        let queue: String = task.read::<Fields>("action")?.read("queue")?;
+        let grace: String = task.read("queue_timeout")?;
+        (queue == PINGS && is_default(self.timeout.as_deref()?) && !is_default(&grace)).then_some(
+            "warning: --timeout 5m is the default, so the grace period limits this monitor's runs; \
+             use another value, such as 301s",
+        )
     }
 
     fn put_trigger(&self, task: &mut Fields, after: &[String]) -> Result<(), Failure> {

@@ -96,6 +96,10 @@ async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> 
     let found: List<Execution> = client.fetch(&request).await?;
     let begun = found.items.iter().find(|execution| execution.attempt > 0);
     let id = begun.and_then(|execution| execution.id.parse().ok());
+    if id.is_none() && client.execute(&Request::get(["api", "monitors", &task.to_string()])).await.is_ok() {
+        return Err(Failure::stopped(format!("monitor `{named}` has no recent run"))
+            .advise(format!("`escapement monitor show {named}` shows its last ping")));
+    }
     id.ok_or_else(|| {
         if let Some(queued) = found.items.iter().find(|execution| execution.status == Status::Queued) {
             return Failure::stopped(format!("execution {} is queued and has no output yet", queued.id));

@@ -12,7 +12,7 @@ use super::failure::Failure;
 use super::listing::ListOptions;
 use super::monitored_job::MonitoredJob;
 use super::screen::{Screen, exact_time, or_dash, or_empty, short_time};
-use super::table::{Narrow, Sheet, Table};
+use super::table::{Narrow, Sheet, Table, visible};
 use super::task::TaskName;
 use super::with_client;
 use super::zone::Zone;
@@ -102,9 +102,12 @@ impl MonitorQuery {
                     true => Request::post(task.path(&["ping", "rotate"])),
                     false => Request::get(task.path(&["ping"])),
                 };
-                screen.response(&client.execute(&request).await?, |address: &PingAddress, _| {
-                    format!("{}\n", address.uuid_url.as_ref().unwrap_or(&address.url))
-                })
+                screen.response(
+                    &client.execute(&request).await.map_err(detail_only)?,
+                    |address: &PingAddress, _| {
+                        format!("{}\n", address.uuid_url.as_ref().unwrap_or(&address.url))
+                    },
+                )
             }
             Self::Key { rotate } => {
                 let request = match rotate {
@@ -116,6 +119,17 @@ impl MonitorQuery {
                 })
             }
         }
+    }
+}
+
+/// Reduces an `unprepared` problem to its detail, which says what to do. The problem's title and the general
+/// advice for a conflict would mislead about a task that is, or is not, a monitor.
+pub(super) fn detail_only(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(problem) if problem.code == "unprepared" => {
+            Failure::stopped(visible(&problem.detail))
+        }
+        other => other,
     }
 }
 

@@ -85,10 +85,10 @@ impl MonitoredJob {
 
     async fn run_and_report(&self, connection: &ConnectionOptions) -> u8 {
         let run_id = system::fresh_id().to_string();
-        let tail = RefCell::new(OutputTail::default());
+        let (stdout, stderr) = (RefCell::new(OutputTail::default()), RefCell::default());
         let ended = CancellationToken::new();
         let job = async {
-            let status = self.run_job(&tail).await;
+            let status = self.run_job(&stdout, &stderr).await;
             ended.cancel();
             status
         };
@@ -104,18 +104,35 @@ impl MonitoredJob {
             ended.cancelled().await;
         };
         let (status, ()) = tokio::join!(job, report);
-        let output = if self.no_output { String::new() } else { tail.borrow().text() };
+        // Two pipes have no common order. Standard error goes last, so that it gives the reason of a failure.
+        let output = if self.no_output { String::new() } else { stdout.take().followed_by(&stderr.take()) };
         let signal = status.to_string();
         let sent =
             timeout(REPORT_TIMEOUT - START_TIMEOUT, self.ping(connection, &signal, &run_id, &output)).await;
-        if let Err(failure) = sent.unwrap_or_else(|_| Err(Failure::stopped("timed out"))) {
+        if let Err(failure) = sent.unwrap_or_else(|_| Err(self.timeout_failure(connection))) {
             note(&format!("warning: the run was not reported to its monitor: {failure}"));
         }
         status
     }
 
+    /// The ping URL, if one was given in place of a name.
+    fn ping_url(&self) -> Option<reqwest::Url> {
+        reqwest::Url::parse(&self.monitor).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
+    }
+
+    /// The failure of a ping that timed out. It names only the origin, because a ping URL's path is secret.
+    fn timeout_failure(&self, options: &ConnectionOptions) -> Failure {
+        match self.ping_url().map_or_else(|| options.resolve().map(|connection| connection.address), Ok) {
+            Ok(url) => Failure::NoResponse {
+                address: url.origin().ascii_serialization(),
+                reason: "timed out".into(),
+            },
+            Err(failure) => failure,
+        }
+    }
+
     /// Runs the job to its end, and returns its exit status.
-    async fn run_job(&self, tail: &RefCell<OutputTail>) -> u8 {
+    async fn run_job(&self, stdout_tail: &RefCell<OutputTail>, stderr_tail: &RefCell<OutputTail>) -> u8 {
         let Some((program, arguments)) = self.command.split_first() else { return NOT_FOUND };
         let spawned =
             Command::new(program).args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -124,7 +141,7 @@ impl MonitoredJob {
             Err(error) => {
                 let message = format!("cannot run {}: {error}", program.display());
                 note(&message);
-                tail.borrow_mut().push(message.as_bytes());
+                stderr_tail.borrow_mut().push(message.as_bytes());
                 return if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN };
             }
         };
@@ -140,8 +157,8 @@ impl MonitoredJob {
         };
         let copy = async {
             tokio::join!(
-                copy_output(stdout, own_stdout.as_fd(), tail, &abandoned),
-                copy_output(stderr, own_stderr.as_fd(), tail, &abandoned),
+                copy_output(stdout, own_stdout.as_fd(), stdout_tail, &abandoned),
+                copy_output(stderr, own_stderr.as_fd(), stderr_tail, &abandoned),
             );
             copied.cancel();
         };
@@ -187,9 +204,7 @@ impl MonitoredJob {
 
     /// Returns a client and the path of the ping URL.
     async fn ping_path(&self, connection: Connection) -> Result<(Client, Vec<String>), Failure> {
-        let url =
-            reqwest::Url::parse(&self.monitor).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        if let Some(mut address) = url {
+        if let Some(mut address) = self.ping_url() {
             // The path is secret, and errors name the client's address.
             let path = address.path().split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
             address.set_path("");
@@ -259,11 +274,17 @@ async fn copy_output(
         }
         remaining = remaining.map(|remaining| remaining.saturating_sub(length as u64));
         tail.borrow_mut().push(&chunk[..length]);
-        // A closed stream must not fail the job, so its output is still read.
-        if let Some(file) = &mut stream
-            && (file.write_all(&chunk[..length]).await.is_err() || file.flush().await.is_err())
-        {
-            stream = None;
+        let Some(file) = &mut stream else { continue };
+        let written = async {
+            file.write_all(&chunk[..length]).await?;
+            file.flush().await
+        };
+        match written.await {
+            Ok(()) => {}
+            // Returning closes the job's pipe, so the job sees that its reader is gone, as without the wrapper.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return,
+            // Another error, such as a full disk, must not fail the job, so its output is still read.
+            Err(_) => stream = None,
         }
     }
 }

@@ -4,6 +4,7 @@ use escapement_responses::monitors::PingAddress;
 
 use super::client::{Client, Request};
 use super::failure::Failure;
+use super::monitor::detail_only;
 use super::screen::Screen;
 use super::task::ResolvedTask;
 
@@ -16,6 +17,6 @@ In the crontab of the other machine:
 URL/start reports that the job started, URL/fail that it failed, and URL/0 or URL alone that it succeeded. The end of the request body is stored. If no ping arrives in time, the execution times out and notifications are sent.";
 
 pub(super) async fn run(task: ResolvedTask, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    let response = client.execute(&Request::get(task.path(&["ping"]))).await?;
+    let response = client.execute(&Request::get(task.path(&["ping"]))).await.map_err(detail_only)?;
     screen.response(&response, |address: &PingAddress, _| format!("{}\n", address.url))
 }

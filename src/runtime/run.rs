@@ -502,6 +502,7 @@ async fn sample_gauges(machine: Arc<Machine>, projections: Projections, metrics:
             metrics.queue_depth.set(number(replica.queue().len()));
             metrics.breakers_are(replica.queue().breakers().map(|(_, _, known)| known.state.name()));
             metrics.notifications.sample(replica.notifications());
+            metrics.monitors.sample(replica);
         });
         metrics.read_model_lag.set(projections.lag());
     }

@@ -13,6 +13,7 @@ use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_count, await_status, event_log, executions, manual, noop, run};
 use crate::harness::development::Development;
 use crate::harness::external_worker::queued;
+use crate::harness::metrics::await_metric;
 use crate::harness::program::{command, command_to, escapement, run_cli, run_to_completion};
 use crate::harness::wait::{millis, now_ms, until};
 
@@ -52,6 +53,13 @@ fn monitor(api: &Api, task: &str) -> Value {
     api.get(&format!("/api/monitors/{task}"))
 }
 
+fn page(api: &Api, path: &str) -> String {
+    let cookie = format!("escapement={}", api.token.as_ref().expect("a token"));
+    let reply = api.anonymous().send("GET", path, &[("Cookie", &cookie)], None);
+    assert_eq!(reply.status, 200, "{path}");
+    reply.body
+}
+
 /// The cause of the first timeout, which clients compare with the codes of tasks on a queue.
 #[track_caller]
 fn timeout_cause(api: &Api) -> String {
@@ -79,8 +87,7 @@ fn simultaneous_pings_are_all_accepted_and_hide_no_outage() {
     assert!(millis(&missed["finished_at"]) - millis(&last_ping) >= 3_000, "{missed}");
     let listed = run_cli(&api, &["monitor", "list", "--state", "down"], None).expect(0).out;
     assert!(listed.contains("beat") && listed.contains("down"), "{listed}");
-    let cookie = format!("escapement={}", api.token.as_ref().expect("a token"));
-    let page = api.anonymous().send("GET", &format!("/tasks/{task}"), &[("Cookie", &cookie)], None).body;
+    let page = page(&api, &format!("/tasks/{task}"));
     assert!(page.contains("<h2>Monitor</h2>") && page.contains(">Down<"), "{page}");
     let changes = event_log(&api).into_iter().filter(|event| event["type"] == "MonitorStateChanged");
     let states: Vec<String> = changes.map(|event| text(&event["data"], "to")).collect();
@@ -142,6 +149,7 @@ fn uuid_urls_follow_the_healthchecks_api() {
     let state = monitor(&api, &task);
     assert_eq!((&state["state"], &state["running"]), (&json!("down"), &json!(0)));
     assert_response(&api, &format!("{path}/256"), (400, "invalid url format"));
+    assert_response(&api, &format!("{path}/-1"), (404, "not found"));
     assert_response(&api, &format!("{path}?rid=7"), (400, "invalid uuid format"));
     assert_response(&api, &format!("/ping/{RUN_ID}"), (404, "not found"));
     run_cli(&api, &["task", "pause", "job"], None).expect(0);
@@ -275,9 +283,90 @@ fn the_wrapper_runs_the_job_when_the_server_hangs_or_is_down() {
         let output = escapement(&["--address", &address, "monitor", "run", "job", "--", "/bin/echo", "done"])
             .expect(0);
         assert!(output.out == "done\n" && output.err.contains("not reported"), "{output:?}");
+        assert!(output.err.contains(&address), "{output:?}");
         assert!(now_ms() - began < 15_000);
     };
     run_job();
     drop(silent);
     run_job();
+}
+
+#[test]
+fn the_body_of_a_ping_is_the_output_of_its_execution() {
+    let development = Development::start();
+    let api = development.api();
+    let (task, path) = create(&api, "job", &["--every", "1h"]);
+    assert!(run_cli(&api, &["logs", "job"], None).expect(1).err.contains("monitor show job"));
+    let lines: Vec<String> = (0..1_500).map(|number| format!("<{number}")).collect();
+    assert_eq!(ping(&api, &format!("{path}/fail"), &lines.join("\n")).status, 200);
+    for arguments in [&["logs", "job"][..], &["logs", "job", "--follow"]] {
+        let printed = run_cli(&api, arguments, None).expect(0).out;
+        assert_eq!(printed.lines().filter_map(|line| line.rsplit(' ').next()).collect::<Vec<_>>(), lines);
+    }
+    assert_eq!(ping(&api, &path, "copied every file\n").status, 200);
+    let succeeded = await_count(&api, &task, "succeeded", 1).remove(0);
+    let shown = page(&api, &format!("/executions/{}", text(&succeeded, "id")));
+    assert!(shown.matches("copied every file").count() == 1 && !shown.contains("No output"), "{shown}");
+}
+
+#[test]
+fn monitors_that_are_down_are_counted_and_cannot_be_run_or_retried() {
+    let development = Development::start();
+    let api = development.api();
+    let mut last = String::new();
+    for number in 0..7 {
+        let (task, path) = create(&api, &format!("job-{number}"), &["--every", "1h"]);
+        assert_response(&api, &format!("{path}/fail"), (200, "OK"));
+        last = task;
+    }
+    let failed = text(&await_count(&api, &last, "failed", 1)[0], "id");
+    assert!(page(&api, "/").contains("7 tasks need attention"));
+    for path in ["/".to_owned(), format!("/tasks/{last}"), format!("/executions/{failed}")] {
+        let shown = page(&api, &path);
+        assert!(!shown.contains("/retry\"") && !shown.contains("/run\""), "{shown}");
+    }
+    let refused = run_cli(&api, &["execution", "retry", &failed], None).expect(1).err;
+    assert!(refused.starts_with("error: a monitor's execution cannot be retried"), "{refused}");
+    let (manual, _) = create(&api, "manual", &[]);
+    assert!(page(&api, &format!("/tasks/{manual}")).contains("Run now"));
+    await_metric(&api, "escapement_monitors{state=\"down\"} 7");
+}
+
+#[test]
+fn options_and_commands_that_do_not_apply_are_explained() {
+    let development = Development::start();
+    let api = development.api();
+    let warnings = |options: &[&str]| {
+        run_cli(&api, &[&["task", "create", options[1], "--monitor"], options].concat(), None).expect(0).err
+    };
+    assert!(warnings(&["--timeout", "300s"]).contains("warning: --timeout 5m is the default"));
+    assert!(warnings(&["--retry", "3"]).contains("warning: /retry: has no effect"));
+    assert!(!warnings(&["--timeout", "6m"]).contains("warning"));
+    api.create(&noop("ordinary", &manual()));
+    for verb in ["url", "show"] {
+        let error = run_cli(&api, &["monitor", verb, "ordinary"], None).expect(1).err;
+        assert!(error.contains("is not a monitor") && error.contains("--monitor"), "{error}");
+        assert!(!error.contains("format") && !error.contains("Not prepared"), "{error}");
+    }
+}
+
+#[test]
+fn the_wrapper_takes_the_reason_from_standard_error_and_passes_only_a_closed_pipe_on() {
+    let development = Development::start();
+    let api = development.api();
+    let (task, _) = create(&api, "job", &["--every", "1h"]);
+    let wrapper = |script| command_to(&api, &["monitor", "run", "job", "--", "/bin/sh", "-c", script]);
+    run_to_completion(wrapper("echo FATAL >&2; sleep 0.05; seq 3000; exit 7"), None).expect(7);
+    assert_eq!(await_count(&api, &task, "failed", 1)[0]["error"], "exit code 7: FATAL");
+
+    let mut endless = wrapper("exec yes").stdout(Stdio::piped()).spawn().expect("it starts");
+    drop(endless.stdout.take());
+    until("the job ends", || endless.try_wait().expect("a status").is_some());
+    assert_eq!(endless.wait().expect("it has ended").code(), Some(128 + Signal::PIPE.as_raw()));
+
+    #[cfg(target_os = "linux")]
+    {
+        let full = fs::File::options().write(true).open("/dev/full").expect("it opens");
+        assert!(wrapper("seq 100000").stdout(full).status().expect("it runs").success());
+    }
 }

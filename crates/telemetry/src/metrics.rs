@@ -21,6 +21,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 use super::damage::DamageMetrics;
+use super::monitors::MonitorMetrics;
 use super::notifications::NotificationMetrics;
 
 /// The content type of [`Metrics::encode`].
@@ -175,6 +176,8 @@ pub struct Metrics {
     pub damage: DamageMetrics,
     /// Metrics of incidents and outboxes.
     pub notifications: NotificationMetrics,
+    /// Metrics of monitors.
+    pub monitors: MonitorMetrics,
     disk_used: Family<KindLabels, Gauge<u64, AtomicU64>>,
     executions: Family<OutcomeLabels, Counter>,
     spans: Family<SpanLabels, Counter>,
@@ -241,6 +244,7 @@ impl Metrics {
             disk_free: Gauge::default(),
             damage: DamageMetrics::default(),
             notifications: NotificationMetrics::default(),
+            monitors: MonitorMetrics::default(),
             disk_used: Family::default(),
             executions: Family::default(),
             spans: Family::default(),
@@ -300,6 +304,7 @@ impl Metrics {
         );
         self.damage.register(registry);
         self.notifications.register(registry);
+        self.monitors.register(registry);
         registry.register("spans", "Trace spans, exported or dropped", self.spans.clone());
         registry.register("retries", "Failed attempts that are retried", self.retries.clone());
         registry.register("attempt_seconds", "Duration of attempts", self.attempts.clone());

@@ -5,6 +5,7 @@
 use std::path::Path;
 
 use escapement_domain::deadline::Deadline;
+use escapement_domain::monitor;
 use escapement_domain::schedule::looks_like_quartz;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::{Definition, Delivery};
@@ -25,7 +26,21 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
     };
     let losses = (definition.max_losses.is_some_and(|most| most > 1) && definition.delivery == Delivery::AtMostOnce)
         .then(|| "/retry/max_losses: has no effect, because an at_most_once execution ends with its first lost attempt".to_owned());
-    expression.into_iter().chain(program).chain(losses).chain(of_deadline(definition)).collect()
+    expression
+        .into_iter()
+        .chain(program)
+        .chain(losses)
+        .chain(of_deadline(definition))
+        .chain(of_monitor(definition))
+        .collect()
+}
+
+fn of_monitor(definition: &Definition) -> Option<String> {
+    let is_monitor = definition.queue_timeout.is_some()
+        && matches!(&definition.action, Action::Queue { queue, .. } if queue == monitor::QUEUE);
+    (is_monitor && definition.retry.max_attempts > 1).then(|| {
+        "/retry: has no effect, because a monitor's job runs elsewhere and is never retried".to_owned()
+    })
 }
 
 fn of_deadline(definition: &Definition) -> Option<String> {

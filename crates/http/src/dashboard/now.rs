@@ -24,6 +24,8 @@ const PAGE: usize = 1_000;
 const DURATION_SAMPLES: usize = 20;
 /// Rows per section.
 const ROWS: usize = 6;
+/// The most failing tasks that the headline counts.
+const FAILING_TASKS_MAX: usize = 100;
 /// Number of failures whose last output lines are shown, and number of lines.
 const FAILURES_WITH_OUTPUT: usize = 3;
 const LINES: usize = 3;
@@ -80,7 +82,8 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     // The first read was linearizable, so local reads are fresh enough.
     let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
     let mut failures = Vec::new();
-    for (place, row) in service.execution_service().failing(caller, day, ROWS).await?.iter().enumerate() {
+    let failing = service.execution_service().failing(caller, day, FAILING_TASKS_MAX + 1).await?;
+    for (place, row) in failing.iter().take(ROWS).enumerate() {
         failures.push(failure(&visitor, row, now, place < FAILURES_WITH_OUTPUT).await?);
     }
     let mut running = Vec::new();
@@ -99,7 +102,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         service.notification_service().failing_notifications(caller).await?.join(", ");
     let page = Now {
         frame: Frame::new("Overview", "Overview", &visitor),
-        headline: headline(failures.len(), alerts.len(), is_quiet, is_new),
+        headline: headline(failing.len(), alerts.len(), is_quiet, is_new),
         summary: summary(&metrics),
         strip: Strip::of(&quarters, now, visitor.zone),
         is_new,
@@ -133,7 +136,7 @@ async fn failure(
 ) -> Result<FailedExecution, PageError> {
     let service = &visitor.call.service;
     let task = service.task_service().task(&visitor.caller, row.task).await;
-    let (name, may_retry) = task.map_or_else(
+    let (name, may_operate) = task.map_or_else(
         |_| (row.task.to_string(), false),
         |task| (task.definition.name, visitor.may_operate(&task.owner)),
     );
@@ -153,7 +156,7 @@ async fn failure(
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
         reason: why(row),
         lines,
-        may_retry,
+        may_retry: may_operate && !service.monitor_service().is_monitor(&visitor.caller, row.task),
     })
 }
 
@@ -192,15 +195,20 @@ async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<
 
 fn headline(failing: usize, alerts: usize, is_quiet: bool, is_new: bool) -> String {
     let raised = counted(alerts, "alert is raised", "alerts are raised");
+    let tasks = if failing > FAILING_TASKS_MAX {
+        format!("More than {FAILING_TASKS_MAX}")
+    } else {
+        failing.to_string()
+    };
     match (failing, alerts) {
         _ if is_new => "Nothing is scheduled yet".into(),
         (0, 0) if is_quiet => "Nothing has run in 24 hours".into(),
         (0, 0) => "All tasks are healthy".into(),
         (0, _) => raised,
         (1, 0) => "One task needs attention".into(),
-        (_, 0) => format!("{failing} tasks need attention"),
+        (_, 0) => format!("{tasks} tasks need attention"),
         (1, _) => format!("One task needs attention, and {raised}"),
-        _ => format!("{failing} tasks need attention, and {raised}"),
+        _ => format!("{tasks} tasks need attention, and {raised}"),
     }
 }
 
@@ -264,4 +272,15 @@ async fn facts(visitor: &Visitor) -> Result<Vec<(&'static str, String, &'static 
         ("Workers", format!("{taken} of {slots} slots in use"), ""),
         ("Breakers", text, breaker_tone),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_headline_says_when_it_has_not_counted_every_failing_task() {
+        assert_eq!(headline(100, 0, false, false), "100 tasks need attention");
+        assert_eq!(headline(101, 0, false, false), "More than 100 tasks need attention");
+    }
 }

@@ -55,7 +55,10 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let task = service.task_service().task(caller, row.task).await.ok();
     let may_operate = visitor.may_operate(task.as_ref().map_or("", |task| &task.owner));
     let name = task.map_or_else(|| "A deleted task".into(), |task| task.definition.name);
-    let result = row.result_text().map(|text| {
+    let is_monitor = service.monitor_service().is_monitor(caller, row.task);
+    // A monitor's result is the ping's body, which is also its output.
+    let repeats_output = is_monitor && !output.items.is_empty() && output.next.is_none();
+    let result = row.result_text().filter(|_| !repeats_output).map(|text| {
         serde_json::from_str::<serde_json::Value>(text)
             .map_or_else(|_| text.to_owned(), |value| format!("{value:#}"))
     });
@@ -75,7 +78,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         result: result.unwrap_or_default(),
         chain: Chain::of(&visitor, &row).await?,
         may_cancel: may_operate && is_open,
-        may_retry: may_operate && !is_open && row.status != Status::Succeeded,
+        may_retry: may_operate && !is_open && row.status != Status::Succeeded && !is_monitor,
     };
     Ok(visitor.show(&page))
 }

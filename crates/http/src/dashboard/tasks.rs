@@ -9,6 +9,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_formats::json;
@@ -92,6 +93,9 @@ struct TaskPage {
     monitor: Option<MonitorSection>,
     runs: Vec<ExecutionListRow>,
     definition: String,
+    /// The label of the button that starts the task. A scheduled monitor has none, because a start would make it
+    /// expect a ping that its job does not send.
+    run_label: Option<&'static str>,
     may_operate: bool,
     may_change: bool,
     is_paused: bool,
@@ -300,6 +304,8 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         },
         schedule: explained.schedule,
         next: explained.next.into_iter().map(|next| fire(visitor.zone, next)).collect(),
+        run_label: (monitor.is_none() || matches!(task.definition.trigger, Trigger::Manual))
+            .then_some("Run now"),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
         runs: last.iter().map(run).collect(),
         definition: format!("{definition:#}"),

@@ -13,6 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
 use super::ExecutionService;
+use super::ping_output::ping_output;
 use super::restricted_output::withheld_notice;
 use super::service::{end_of_attempt, is_end_of_attempt};
 use crate::Service;
@@ -144,15 +145,21 @@ impl OutputFollower {
         let attempts: Vec<AttemptRow> =
             self.wanted().filter(|attempt| attempt.number >= begin).cloned().collect();
         for attempt in attempts {
-            // External workers keep their own output.
-            let AttemptWorker::Node(node) = attempt.worker else { continue };
             let number = attempt.number;
+            let after = self.after.filter(|after| after.attempt == number);
+            let AttemptWorker::Node(node) = attempt.worker else {
+                let page = ping_output(&self.row, &attempt, after, LINES_PER_BATCH);
+                if page.lines.is_empty() || self.is_withheld {
+                    continue;
+                }
+                self.after = page.places.last().copied();
+                return Ok(page.lines.into_iter().zip(page.places).collect());
+            };
             let ended = attempt.outcome.is_some();
             if self.is_withheld {
                 self.after = Some(end_of_attempt(number));
                 return Ok(vec![(withheld_notice(&attempt), end_of_attempt(number))]);
             }
-            let after = self.after.filter(|after| after.attempt == number);
             let query =
                 OutputQuery { execution: self.row.id, attempt: number, node, after, limit: LINES_PER_BATCH };
             match self.service.deps.outputs.read(query).await {

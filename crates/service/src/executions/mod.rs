@@ -2,6 +2,7 @@
 
 pub mod dead_letters;
 pub mod follow;
+mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;
 pub mod service;

@@ -11,6 +11,7 @@ use escapement_security::Permission;
 
 use super::ExecutionService;
 use super::follow::unreachable_notice;
+use super::ping_output::ping_output;
 use super::restricted_output::withheld_notice;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -165,21 +166,24 @@ impl ExecutionService<'_> {
             return Ok(page);
         }
         for attempt in row.attempts.iter().filter(|attempt| wanted(attempt.number)) {
-            // External workers keep their own output.
-            let AttemptWorker::Node(node) = attempt.worker else { continue };
-            let output = OutputQuery {
-                execution: id,
-                attempt: attempt.number,
-                node,
-                after: query.after.filter(|after| after.attempt == attempt.number),
-                limit: query.limit.saturating_sub(page.items.len()),
+            let after = query.after.filter(|after| after.attempt == attempt.number);
+            let limit = query.limit.saturating_sub(page.items.len());
+            let read = match attempt.worker {
+                AttemptWorker::Outside(_) if ping_output(&row, attempt, after, 1).lines.is_empty() => {
+                    continue;
+                }
+                _ if limit == 0 => {
+                    // The next page begins with this attempt.
+                    page.next = Some(end_of_attempt(attempt.number.saturating_sub(1)));
+                    break;
+                }
+                AttemptWorker::Outside(_) => Ok(ping_output(&row, attempt, after, limit)),
+                AttemptWorker::Node(node) => {
+                    let output = OutputQuery { execution: id, attempt: attempt.number, node, after, limit };
+                    self.deps.outputs.read(output).await
+                }
             };
-            if output.limit == 0 {
-                // The next page begins with this attempt.
-                page.next = Some(end_of_attempt(attempt.number.saturating_sub(1)));
-                break;
-            }
-            match self.deps.outputs.read(output).await {
+            match read {
                 Ok(of_attempt) => {
                     page.items.extend(of_attempt.lines);
                     page.next = of_attempt.next;
@@ -234,6 +238,11 @@ impl ExecutionService<'_> {
         // status is now.
         if !allowed && caller.idempotency.is_none() {
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
+        }
+        if allowed && self.monitor_service().is_monitor(caller, row.task) {
+            let reason = "a monitor's execution cannot be retried, because its job runs elsewhere: \
+                          run the job again there, and its ping will be recorded";
+            return Err(ServiceError::Unprepared { reason: reason.into() });
         }
         let reopening = Reopening {
             cause: self.workflow_service().cause_of(&row)?,

@@ -89,11 +89,7 @@ impl MonitorService<'_> {
         self.execution_service().may_operate(caller, id)?;
         match self.task_service().find_task(caller.tenant(), id) {
             Some(task) if matches!(task.rules.requirement, Requirement::Queue(_)) => Ok(()),
-            Some(_) => {
-                let reason =
-                    "the cluster runs this task itself: only a task whose action is a queue can be pinged";
-                Err(ServiceError::Unprepared { reason: reason.into() })
-            }
+            Some(_) => Err(ServiceError::Unprepared { reason: self.why_not_a_monitor(caller, id) }),
             None => Err(ServiceError::NoSuchTask),
         }
     }

@@ -43,8 +43,9 @@ impl MonitorService<'_> {
             return Err(ServiceError::NoSuchTask);
         }
         let Some(signal) = report.signal else {
-            let reason = "only a monitor stores log messages, and it needs storage format 17";
-            return Err(ServiceError::Unprepared { reason: reason.into() });
+            let reason =
+                format!("only a monitor stores log messages: {}", self.why_not_a_monitor(caller, task.id));
+            return Err(ServiceError::Unprepared { reason });
         };
         let id = task.id;
         let execution = match self.waiting(caller, id) {

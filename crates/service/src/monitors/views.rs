@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{FORMAT, Monitor, MonitorState};
+use escapement_domain::monitor::{FORMAT, Monitor, MonitorState, grace_of};
 use escapement_domain::replica::Replica;
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::state::Task;
@@ -40,6 +40,28 @@ impl MonitorView {
 }
 
 impl MonitorService<'_> {
+    /// Whether a task of the caller's tenant is a monitor, in this node's state.
+    #[must_use]
+    pub fn is_monitor(self, caller: &Caller, id: TaskId) -> bool {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            tenant.is_some_and(|tenant| replica.monitors().get(tenant, id).is_some())
+        })
+    }
+
+    /// Explains why a task has no monitor, and what to do about it.
+    #[must_use]
+    pub fn why_not_a_monitor(self, caller: &Caller, id: TaskId) -> String {
+        let task = self.task_service().find_task(caller.tenant(), id);
+        if task.is_some_and(|task| grace_of(&task.rules).is_some()) {
+            return format!(
+                "this task becomes a monitor when the cluster has adopted storage format {FORMAT}"
+            );
+        }
+        "this task is not a monitor; create one with `escapement task create NAME --monitor --every 1h`"
+            .into()
+    }
+
     /// Returns the monitor of a task; `None` if the task is not a monitor.
     ///
     /// # Errors

@@ -61,8 +61,9 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
-    let monitor = call.service.monitor_service().monitor(&caller, call.task()?).await?;
-    let detail =
-        "this task is not a monitor: that needs the queue `pings`, a queue_timeout, and storage format 17";
-    Ok(HttpResponse::Ok().json(Monitor::from(monitor.ok_or_else(|| Problem::not_found(detail))?)))
+    let (monitors, task) = (call.service.monitor_service(), call.task()?);
+    match monitors.monitor(&caller, task).await? {
+        Some(monitor) => Ok(HttpResponse::Ok().json(Monitor::from(monitor))),
+        None => Err(Problem::not_found(monitors.why_not_a_monitor(&caller, task))),
+    }
 }
