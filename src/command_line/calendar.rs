@@ -89,7 +89,10 @@ impl CalendarCommand {
                 screen.response(&client.execute(&Request::get(calendar.path())).await?, sheet)
             }
             Self::Delete(calendar) => {
-                client.execute(&Request::delete(calendar.path()).with_fresh_key()?).await?;
+                let response = client.begin(&Request::delete(calendar.path()).with_fresh_key()?).await?;
+                if let Some(warning) = response.headers().get("escapement-warning") {
+                    note(&format!("warning: {}", String::from_utf8_lossy(warning.as_bytes())));
+                }
                 note(&format!("deleted calendar {}", calendar.name));
                 Ok(())
             }

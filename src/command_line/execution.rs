@@ -15,7 +15,6 @@ use super::completion::task_names;
 use super::connection::Output;
 use super::failure::Failure;
 use super::logs::LogsOptions;
-use super::monitor::detail_only;
 use super::response::WithJson;
 use super::screen::{Screen, exact_time, json_text, or_dash, or_empty, short_time};
 use super::table::{Narrow, Sheet, Table, shortened};
@@ -253,7 +252,7 @@ impl RetryOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(id) = self.id else { return self.retry_all(client, screen).await };
         let request = Request::post(ExecutionName { id }.path(&["retry"])).with_fresh_key()?;
-        let response = client.execute(&request).await.map_err(detail_only)?;
+        let response = client.execute(&request).await?;
         screen.confirmation(&response, &format!("retrying execution {id}"))
     }
 

@@ -81,7 +81,7 @@ fn assert_has(shown: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_failing_destination_is_visible_everywhere_until_its_messages_are_resent() {
+fn a_failing_destination_is_visible_everywhere_until_it_is_corrected() {
     let development = Development::start();
     let target = Target::start();
     let api = development.api();
@@ -97,8 +97,11 @@ fn a_failing_destination_is_visible_everywhere_until_its_messages_are_resent() {
     assert_has(&cli(&viewer, &["notification", "undelivered", "on-call"]), &["nightly failed", "410"]);
     let sheet = cli(&viewer, &["notification", "show", "on-call"]);
     assert!(sheet.lines().any(|line| line.starts_with("last sent") && line.ends_with(" -")), "{sheet}");
-    assert_has(&page(&viewer, "/"), &["Messages of on-call cannot be delivered"]);
+    assert_has(&page(&viewer, "/"), &["delivery is failing for on-call", "/notifications#failing"]);
     let shown = page(&viewer, "/notifications");
+    let order =
+        ["id=\"failing\"", "<th>Destination", "<th>Incident"].map(|part| shown.find(part).expect(part));
+    assert!(order.is_sorted(), "{shown}");
     assert_has(&shown, &["has a failing destination", "nightly failed", "Started failing"]);
     assert!(!shown.contains("/resend") && !shown.contains("/acknowledge") && !shown.contains("<weekly>"));
     await_metric(&api, "escapement_notification_failing_destinations 1");
@@ -109,22 +112,29 @@ fn a_failing_destination_is_visible_everywhere_until_its_messages_are_resent() {
     let number = first["items"][0]["number"].to_string();
     assert!(first["items"][0]["number"].as_u64() < second["items"][0]["number"].as_u64());
 
-    repair(&api, &target);
     cli(&api, &["notification", "resend", "on-call", &number]);
-    until("the message arrives", || !target.calls_to("/ok").is_empty());
-    let id = |path: &str| text(&serde_json::from_str(&target.calls_to(path)[0].body).expect("JSON"), "id");
-    assert_eq!(id("/ok"), id(GONE));
-    assert!(undelivered(&api, "nightly").is_none() && undelivered(&api, "<weekly>").is_some());
-    let again = run_cli(&api, &["notification", "resend", "on-call", &number], None).expect(1);
+    until("it is refused again", || {
+        target.calls_to(GONE).len() == 3 && undelivered(&api, "nightly").is_some()
+    });
+    press(&api, "/notifications/on-call/undelivered/resend");
+    until("both are refused again", || {
+        target.calls_to(GONE).len() == 5 && items(&api.get(UNDELIVERED)).len() == 2
+    });
+    press(&api, &format!("/notifications/on-call/undelivered/{}/discard", second["items"][0]["number"]));
+    assert!(undelivered(&api, "nightly").is_some() && undelivered(&api, "<weekly>").is_none());
+    let again = run_cli(&api, &["notification", "resend", "on-call", "99999"], None).expect(1);
     assert_has(&again.err, &["has no undelivered message", "escapement notification undelivered on-call"]);
 
-    press(&api, "/notifications/on-call/undelivered/resend");
-    until("the other arrives", || target.calls_to("/ok").iter().any(|call| call.body.contains("<weekly>")));
+    repair(&api, &target);
+    until("the message arrives without a resend", || !target.calls_to("/ok").is_empty());
+    let id = |path: &str| text(&serde_json::from_str(&target.calls_to(path)[0].body).expect("JSON"), "id");
+    assert_eq!(id("/ok"), id(GONE));
     await_metric(&api, "escapement_notification_failing_destinations 0");
     await_metric(&api, "escapement_notification_undelivered_messages 0");
     await_metric(&api, "escapement_notification_waiting_changes 0");
+    assert_eq!(target.calls_to("/ok").len(), 1);
     assert!(!cli(&api, &["status"]).contains("failing destinations"));
-    assert!(!page(&api, "/").contains("cannot be delivered"));
+    assert!(!page(&api, "/").contains("delivery is failing"));
 }
 
 #[test]

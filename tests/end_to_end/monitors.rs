@@ -310,7 +310,7 @@ fn the_body_of_a_ping_is_the_output_of_its_execution() {
 }
 
 #[test]
-fn monitors_that_are_down_are_counted_and_cannot_be_run_or_retried() {
+fn monitors_that_are_down_are_counted_and_offer_no_run_or_retry() {
     let development = Development::start();
     let api = development.api();
     let mut last = String::new();
@@ -325,8 +325,6 @@ fn monitors_that_are_down_are_counted_and_cannot_be_run_or_retried() {
         let shown = page(&api, &path);
         assert!(!shown.contains("/retry\"") && !shown.contains("/run\""), "{shown}");
     }
-    let refused = run_cli(&api, &["execution", "retry", &failed], None).expect(1).err;
-    assert!(refused.starts_with("error: a monitor's execution cannot be retried"), "{refused}");
     let (manual, _) = create(&api, "manual", &[]);
     assert!(page(&api, &format!("/tasks/{manual}")).contains("Run now"));
     await_metric(&api, "escapement_monitors{state=\"down\"} 7");

@@ -259,15 +259,12 @@ fn messages_held_by_a_calendar_are_sent_afterwards() {
     assert!(target.calls_to("/ok/day").is_empty());
     let show = || run_cli(&api, &["notification", "show", "day"], None).expect(0).out;
     assert!(show().contains("asleep") && show().contains("in effect: messages are held"), "{}", show());
-    let refusal = api.send("DELETE", "/api/calendars/asleep", &[], None).expect(409);
-    assert_eq!(refusal["code"], "calendar_in_use");
-    assert!(text(&refusal, "detail").contains("notifications: day;"), "{refusal}");
     calendar("1999-12-31");
     assert!(show().contains("not in effect"), "{}", show());
     until("the other channels are notified afterwards", || !target.calls_to("/ok/day").is_empty());
     assert_eq!(events(&target.calls_to("/ok/day"))[0]["data"]["count"], 2, "in one message");
-    api.send("DELETE", "/api/notifications/day", &[], None).expect(204);
-    api.send("DELETE", "/api/calendars/asleep", &[], None).expect(204);
+    let deleted = run_cli(&api, &["calendar", "delete", "asleep"], None).expect(0);
+    assert!(deleted.err.contains("quiet hours for these notifications: day"), "{}", deleted.err);
 }
 
 #[test]

@@ -95,6 +95,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/notifications/{name}/undelivered", "viewer", 404, ""),
     ("POST", "/api/notifications/{name}/undelivered/resend", "admin", 404, ""),
     ("POST", "/api/notifications/{name}/undelivered/{number}/resend", "admin", 404, ""),
+    ("POST", "/api/notifications/{name}/undelivered/discard", "admin", 404, ""),
+    ("POST", "/api/notifications/{name}/undelivered/{number}/discard", "admin", 404, ""),
     ("PUT", "/api/notifications/{name}", "admin", 201, r#"{"channel": {"type": "event", "event": "x"}}"#),
     ("GET", "/api/alerts", "viewer", 200, ""),
     ("GET", "/api/alerts/{name}", "viewer", 404, ""),

@@ -103,14 +103,14 @@ fn waiting_failing_and_late_executions_are_diagnosed() {
 }
 
 #[test]
-fn a_failing_destination_is_found_and_its_messages_are_resent() {
+fn a_failing_destination_is_found_and_corrected() {
     const PAGE: &str = "operations/notifications-fail.md";
     let mut cluster = Cluster::start(1);
     let target = Target::start();
     crate::destinations::fail_to_deliver(&cluster.any(), &target);
     follow_runbook(PAGE, "Notifications cannot be delivered", &mut cluster, &[]);
     crate::destinations::repair(&cluster.any(), &target);
-    follow_runbook(PAGE, "Resend the messages", &mut cluster, &[]);
+    follow_runbook(PAGE, "Check the delivery", &mut cluster, &[]);
 }
 
 #[test]

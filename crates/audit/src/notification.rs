@@ -87,8 +87,12 @@ fn incident_data(event: &IncidentEvent) -> Value {
         IncidentEvent::Recovered { destination, is_removed } => {
             json!({ "destination": destination, "removed": is_removed })
         }
-        IncidentEvent::Resent { destination, messages } => {
+        IncidentEvent::Resent { destination, messages }
+        | IncidentEvent::CaughtUp { destination, messages, .. } => {
             json!({ "destination": destination, "resent": messages })
+        }
+        IncidentEvent::Discarded { destination, messages, .. } => {
+            json!({ "destination": destination, "discarded": messages })
         }
     }
 }

@@ -284,9 +284,6 @@ impl From<ServiceError> for Problem {
             ServiceError::Unprepared { reason } => {
                 Self::new(StatusCode::CONFLICT, "unprepared", "Not prepared", reason)
             }
-            ServiceError::CalendarUsedByNotifications { .. } => {
-                Self::new(StatusCode::CONFLICT, "calendar_in_use", "Calendar in use", error.to_string())
-            }
             ServiceError::NotTaken { .. } => {
                 Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
             }

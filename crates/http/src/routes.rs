@@ -120,6 +120,8 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(notifications::undelivered, token(Read, Closed)),
     operation!(notifications::resend_all, token(ManageNotifications, Closed)),
     operation!(notifications::resend_one, token(ManageNotifications, Closed)),
+    operation!(notifications::discard_all, token(ManageNotifications, Closed)),
+    operation!(notifications::discard_one, token(ManageNotifications, Closed)),
     operation!(alerts::list, token(Read, Closed)),
     operation!(alerts::get, token(Read, Closed)),
     operation!(alerts::put, token(ManageNotifications, Closed)),

@@ -49,17 +49,6 @@ pub enum ServiceError {
         /// Its name.
         name: Arc<str>,
     },
-    /// Notifications take their quiet hours from the calendar. Change them first.
-    #[error(
-        "the calendar `{name}` defines the quiet hours of these notifications: {}; remove it from their `calendars` first",
-        notifications.join(", ")
-    )]
-    CalendarUsedByNotifications {
-        /// The calendar's name.
-        name: Arc<str>,
-        /// The notifications' names.
-        notifications: Vec<Arc<str>>,
-    },
     /// This node or its cluster lacks a prerequisite of the request. Do not retry until that has changed.
     #[error("{reason}")]
     Unprepared {

@@ -492,7 +492,6 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
     match error {
         ServiceError::Invalid { .. }
         | ServiceError::Unprepared { .. }
-        | ServiceError::CalendarUsedByNotifications { .. }
         | ServiceError::Rejected(_)
         | ServiceError::NoLeader
         | ServiceError::NotMember

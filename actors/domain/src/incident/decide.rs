@@ -1,11 +1,13 @@
 //! The rules of incidents and outboxes: which events follow from a signal, a deadline or a delivery.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{
     Detail, Incident, IncidentEvent, Kind, Outbox, Outcome, Phase, Policy, Selection, Signal, Subject,
     Tracker,
 };
+use crate::codec::Since;
 use crate::limits::{PROBLEMS_MAX, RESERVED_INCIDENTS};
 use crate::timestamp::Timestamp;
 
@@ -142,15 +144,41 @@ impl Tracker {
         settled.into_iter().chain(health).collect()
     }
 
+    /// Queues the undelivered messages that the selected destinations need to reach the current state.
+    ///
+    /// A message may be refused for its content while others are accepted. So unless somebody has changed or
+    /// tested the channel (`is_repaired`), each message is tried only once more.
+    pub(crate) fn catch_up(&self, only: Option<&str>, is_repaired: bool) -> Vec<IncidentEvent> {
+        let open: BTreeSet<u64> = self.incidents.values().map(|open| open.number).collect();
+        let catch_up = |outbox: &Outbox| {
+            let messages: Vec<u64> =
+                outbox.needed(&open).filter(|number| is_repaired || !outbox.was_caught_up(*number)).collect();
+            let destination = outbox.destination.id.clone();
+            (!messages.is_empty()).then_some(IncidentEvent::CaughtUp { destination, messages, since: Since })
+        };
+        let is_selected = |outbox: &&Outbox| only.is_none_or(|only| *only == *outbox.destination.id);
+        self.outboxes.values().filter(is_selected).filter_map(catch_up).collect()
+    }
+
     /// Queues one undelivered message again, or all of them; empty if there is none.
     pub(crate) fn resend(&self, message: Option<u64>) -> Vec<IncidentEvent> {
-        let resend = |outbox: &Outbox| {
+        let resend = |(destination, messages)| IncidentEvent::Resent { destination, messages };
+        self.select_undelivered(message).map(resend).collect()
+    }
+
+    /// Removes one undelivered message, or all of them; empty if there is none.
+    pub(crate) fn discard(&self, message: Option<u64>) -> Vec<IncidentEvent> {
+        let discard =
+            |(destination, messages)| IncidentEvent::Discarded { destination, messages, since: Since };
+        self.select_undelivered(message).map(discard).collect()
+    }
+
+    fn select_undelivered(&self, message: Option<u64>) -> impl Iterator<Item = (Arc<str>, Vec<u64>)> {
+        self.outboxes.values().filter_map(move |outbox| {
             let numbers = outbox.undelivered().iter().map(|undelivered| undelivered.envelope.number);
             let messages: Vec<u64> =
                 numbers.filter(|number| message.is_none_or(|only| only == *number)).collect();
-            let destination = outbox.destination.id.clone();
-            (!messages.is_empty()).then_some(IncidentEvent::Resent { destination, messages })
-        };
-        self.outboxes.values().filter_map(resend).collect()
+            (!messages.is_empty()).then(|| (outbox.destination.id.clone(), messages))
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Detail, Incident, Phase, Policy, Signal, Subject};
+use crate::codec::Since;
 use crate::identifier::TaskId;
 use crate::timestamp::Timestamp;
 
@@ -46,6 +47,13 @@ pub enum IncidentRequest {
     Resend {
         /// One message; all if absent.
         message: Option<u64>,
+    },
+    /// Removes undelivered messages.
+    Discard {
+        /// One message; all if absent.
+        message: Option<u64>,
+        /// The format version.
+        since: Since<18>,
     },
 }
 
@@ -198,6 +206,24 @@ pub enum IncidentEvent {
         /// The messages.
         messages: Vec<u64>,
     },
+    /// Undelivered messages that a destination needs to reach the current state were queued again.
+    CaughtUp {
+        /// The destination.
+        destination: Arc<str>,
+        /// The messages.
+        messages: Vec<u64>,
+        /// The format version.
+        since: Since<18>,
+    },
+    /// Undelivered messages were removed.
+    Discarded {
+        /// The destination.
+        destination: Arc<str>,
+        /// The messages.
+        messages: Vec<u64>,
+        /// The format version.
+        since: Since<18>,
+    },
 }
 
 impl IncidentEvent {
@@ -219,7 +245,8 @@ impl IncidentEvent {
             Self::Abandoned { .. } => "NotificationGivenUp",
             Self::Failing { .. } => "DestinationFailing",
             Self::Recovered { .. } => "DestinationRecovered",
-            Self::Resent { .. } => "NotificationResent",
+            Self::Resent { .. } | Self::CaughtUp { .. } => "NotificationResent",
+            Self::Discarded { .. } => "NotificationDiscarded",
         }
     }
 }

@@ -85,6 +85,13 @@ impl Tracker {
             IncidentEvent::Resent { destination, messages } => {
                 self.queue_again(origin, destination, messages)
             }
+            IncidentEvent::CaughtUp { destination, messages, .. } => {
+                self.change_outbox(destination, |outbox| outbox.mark_caught_up(messages));
+                self.queue_again(origin, destination, messages);
+            }
+            IncidentEvent::Discarded { destination, messages, .. } => {
+                self.change_outbox(destination, |outbox| outbox.discard(messages));
+            }
         }
         self.remove_unused_changes();
     }

@@ -29,6 +29,8 @@ pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
 /// The format version that introduced incidents.
 pub const FORMAT: u8 = 17;
+/// The format version from which undelivered messages are resent automatically and can be discarded.
+pub const CATCH_UP_FORMAT: u8 = 18;
 
 /// The kind of problem that an incident is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

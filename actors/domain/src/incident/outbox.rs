@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Destination, Detail, Phase, Subject};
+use crate::codec::Since;
 use crate::identifier::TaskId;
 use crate::limits::{
     MESSAGE_CAUSES_APART_MAX, MESSAGE_DELAY_MAX, MESSAGE_GATHER_PERIOD, MESSAGE_ITEMS_MAX,
@@ -28,6 +29,9 @@ pub struct Outbox {
     undelivered: VecDeque<Undelivered>,
     pub(super) failing: Option<(Timestamp, Arc<str>)>,
     dropped: u64,
+    /// The newest messages that were resent automatically.
+    #[serde(with = "Since::<18>")]
+    caught_up: BTreeSet<u64>,
 }
 
 /// The changes that an outbox merges.
@@ -80,6 +84,7 @@ impl Outbox {
             undelivered: VecDeque::new(),
             failing: None,
             dropped: 0,
+            caught_up: BTreeSet::new(),
         }
     }
 
@@ -277,6 +282,30 @@ impl Outbox {
             resent.iter().flat_map(|message| &message.envelope.items).map(|item| item.change).collect();
         self.ready.extend(resent.into_iter().map(|message| message.envelope));
         changes
+    }
+
+    pub(super) fn discard(&mut self, messages: &[u64]) {
+        self.undelivered.retain(|message| !messages.contains(&message.envelope.number));
+    }
+
+    /// Whether a message was resent automatically.
+    pub(crate) fn was_caught_up(&self, message: u64) -> bool {
+        self.caught_up.contains(&message)
+    }
+
+    pub(super) fn mark_caught_up(&mut self, messages: &[u64]) {
+        self.caught_up.extend(messages);
+        while self.caught_up.len() > UNDELIVERED_ITEMS_MAX {
+            self.caught_up.pop_first();
+        }
+    }
+
+    /// The undelivered messages without which the destination may have a wrong state: those about an incident
+    /// that is still open, and those that end one.
+    pub(super) fn needed(&self, open: &BTreeSet<u64>) -> impl Iterator<Item = u64> {
+        let is_needed = |item: &Item| item.phase == Phase::Resolved || open.contains(&item.incident);
+        let messages = self.undelivered.iter().map(|message| &message.envelope);
+        messages.filter(move |message| message.items.iter().any(is_needed)).map(|message| message.number)
     }
 
     /// Whether the end of an incident waits for its message.

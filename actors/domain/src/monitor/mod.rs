@@ -22,6 +22,8 @@ use crate::timestamp::Span;
 
 /// The format version that added monitors.
 pub const FORMAT: u8 = 17;
+/// The format version from which a task's deadline counts from the expected ping, and a manual start expects one.
+pub(crate) const EXPECTED_PING_FORMAT: u8 = 18;
 /// The queue that marks a task as a monitor. No worker serves it.
 pub const QUEUE: &str = "pings";
 /// The worker name recorded for pings.

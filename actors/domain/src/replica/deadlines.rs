@@ -18,6 +18,7 @@ use crate::event::{Event, SkipReason};
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
+use crate::monitor::{EXPECTED_PING_FORMAT, MonitorEvent};
 use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
@@ -211,7 +212,26 @@ impl Replica {
         }
         let key = record.event.task().map(|task| (tenant, task));
         let Some(key) = key.filter(|key| self.deadlines.tasks.contains_key(key)) else { return };
+        let watches_pings = self.format >= EXPECTED_PING_FORMAT;
+        let expected = self.monitors.get(key.0, key.1).and_then(|monitor| monitor.expectation);
+        let overdue_ping = expected.filter(|ping| watches_pings && ping.is_overdue);
+        let overdue_ping =
+            overdue_ping.map(|ping| ExecutionId::of(key.1, Occurrence::Scheduled(ping.at), ping.at));
         match &record.event {
+            Event::Monitor(MonitorEvent::Expecting { expectation, .. }) if watches_pings => {
+                overdue_ping.into_iter().for_each(|previous| self.deadlines.put(key, previous, None));
+                if let Some(ping) = expectation.filter(|ping| ping.is_overdue) {
+                    self.deadlines.begin(key, Occurrence::Scheduled(ping.at), ping.at, Progress::Missed);
+                }
+            }
+            // The run, or the record of the missed ping, inherits the deadline unless that has passed.
+            Event::TaskScheduled { occurrence: Occurrence::Monitor { .. }, execution, .. }
+                if let Some(ping) = overdue_ping =>
+            {
+                let watch = self.deadlines.watch(key, ping);
+                self.deadlines.put(key, ping, None);
+                self.deadlines.put(key, *execution, watch);
+            }
             Event::TaskScheduled { occurrence: Occurrence::Backfill { .. }, .. } => {}
             Event::TaskScheduled { occurrence, scheduled_at, .. } => {
                 self.deadlines.begin(key, *occurrence, *scheduled_at, Progress::Queued);

@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         for (execution, wait) in waits {
             let Some(open) = self.replica.executions.get(execution).cloned() else { continue };
             if let Some(event) = execution_rules::timer_expired(&open, *wait, self.at) {
-                self.record(open.tenant, event);
+                self.record(open.tenant, self.as_missed_ping(open.tenant, event));
                 self.continue_after(&open);
             }
         }

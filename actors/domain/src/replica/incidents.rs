@@ -8,13 +8,24 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::incident::{
-    Acknowledgement, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome, Policy, Selection,
-    Subject, Tracker,
+    Acknowledgement, CATCH_UP_FORMAT, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome,
+    Policy, Selection, Subject, Tracker,
 };
 use crate::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
 use crate::notification::NotificationEvent;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
+
+/// Rejects a request about one undelivered message that has no effect.
+fn require_message(
+    message: Option<u64>,
+    events: Vec<IncidentEvent>,
+) -> Result<Vec<IncidentEvent>, Rejection> {
+    match message {
+        Some(message) if events.is_empty() => Err(Rejection::NoSuchMessage { message, since: Since }),
+        _ => Ok(events),
+    }
+}
 
 impl ApplyContext<'_> {
     pub(super) fn change_incidents(
@@ -67,13 +78,26 @@ impl ApplyContext<'_> {
             }
             IncidentRequest::Resend { message } => {
                 let events = tracker.resend(*message);
-                if let (Some(message), true) = (message, events.is_empty()) {
-                    return Err(Rejection::NoSuchMessage { message: *message, since: Since });
-                }
-                events
+                // A program that corrects a channel and then resends a message has got what it asked for.
+                let is_unknown =
+                    |message: &u64| !tracker.outboxes().values().any(|to| to.was_caught_up(*message));
+                require_message(message.filter(is_unknown), events)?
             }
+            IncidentRequest::Discard { message, .. } => require_message(*message, tracker.discard(*message))?,
+        };
+        let catch_up = match request {
+            _ if events.is_empty() || self.replica.format() < CATCH_UP_FORMAT => None,
+            IncidentRequest::Configure(_) => Some((None, true)),
+            IncidentRequest::Report { destination, message, .. } => events
+                .iter()
+                .any(|event| matches!(event, IncidentEvent::Recovered { .. }))
+                .then_some((Some(&**destination), message.is_none())),
+            _ => None,
         };
         self.record_incidents(tenant, name, events);
+        if let Some((only, is_repaired)) = catch_up {
+            self.decide_incidents(tenant, name, |tracker, _| tracker.catch_up(only, is_repaired));
+        }
         Ok(Accepted::Done)
     }
 

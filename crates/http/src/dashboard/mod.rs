@@ -116,6 +116,8 @@ pub(crate) static PAGES: &[Entry] = &[
     page!(POST "/notifications/{name}/incidents/{number}/acknowledge", notifications::acknowledge_incident, session(OperateTasks)),
     page!(POST "/notifications/{name}/undelivered/resend", notifications::resend_all, session(ManageNotifications)),
     page!(POST "/notifications/{name}/undelivered/{number}/resend", notifications::resend_one, session(ManageNotifications)),
+    page!(POST "/notifications/{name}/undelivered/discard", notifications::discard_all, session(ManageNotifications)),
+    page!(POST "/notifications/{name}/undelivered/{number}/discard", notifications::discard_one, session(ManageNotifications)),
     page!(GET "/acknowledge/{key}", acknowledge::show, Access::PublicPage),
     page!(POST "/acknowledge/{key}", acknowledge::send, Access::PublicPage),
     page!(GET "/cluster", cluster::show, CLUSTER),

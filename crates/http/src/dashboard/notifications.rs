@@ -116,7 +116,7 @@ impl RowBuilder<'_> {
             channel: describe_channel(&view.ways.channel),
             events: describe_events(&view.rule),
             last: view.last.as_ref().map(|(at, delivery)| (describe_delivery(delivery), self.time(*at))),
-            is_failing: view.delayed.is_some(),
+            is_failing: view.delayed.is_some() || view.destinations.iter().any(|one| one.failing.is_some()),
             delayed: delayed.map(|(since, error)| (self.time(*since), error.to_string())),
             incidents,
             destinations: view.destinations.iter().map(|one| self.destination(one)).collect(),
@@ -205,6 +205,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     for view in found {
         notifications.push(builder.notification(&caller, view).await?);
     }
+    notifications.sort_by_key(|row| !row.is_failing);
     let failing = notifications.iter().filter(|row| row.is_failing).count();
     let open: usize = notifications.iter().map(|row| row.incidents.len()).sum();
     let headline = match (notifications.len(), failing, open) {
@@ -355,5 +356,19 @@ pub(super) async fn resend_one(visitor: Visitor) -> Page {
 async fn resend(visitor: &Visitor, message: Option<u64>) -> Page {
     let name = visitor.call.segment("name");
     visitor.call.service.notification_service().resend(&visitor.caller, name, message).await?;
+    Ok(see_other("/notifications"))
+}
+
+pub(super) async fn discard_all(visitor: Visitor) -> Page {
+    discard(&visitor, None).await
+}
+
+pub(super) async fn discard_one(visitor: Visitor) -> Page {
+    discard(&visitor, Some(visitor.call.undelivered_message()?)).await
+}
+
+async fn discard(visitor: &Visitor, message: Option<u64>) -> Page {
+    let name = visitor.call.segment("name");
+    visitor.call.service.notification_service().discard(&visitor.caller, name, message).await?;
     Ok(see_other("/notifications"))
 }

@@ -118,7 +118,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "notifications.manage",
         NoReach,
         "put_notification delete_notification test_notification replay_notification put_alert delete_alert \
-         resend_undelivered_messages resend_undelivered_message",
+         resend_undelivered_messages resend_undelivered_message discard_undelivered_messages \
+         discard_undelivered_message",
     ),
     (Bearer, "calendars.manage", NoReach, "put_calendar delete_calendar"),
     (Bearer, "limits.manage", NoReach, "put_pool delete_pool put_limit delete_limit"),
@@ -164,7 +165,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "notifications.manage",
         NoLimits,
         "POST:/notifications/{name}/test POST:/notifications/{name}/undelivered/resend \
-         POST:/notifications/{name}/undelivered/{number}/resend",
+         POST:/notifications/{name}/undelivered/{number}/resend POST:/notifications/{name}/undelivered/discard \
+         POST:/notifications/{name}/undelivered/{number}/discard",
     ),
 ];
 

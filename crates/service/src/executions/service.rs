@@ -239,11 +239,6 @@ impl ExecutionService<'_> {
         if !allowed && caller.idempotency.is_none() {
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
         }
-        if allowed && self.monitor_service().is_monitor(caller, row.task) {
-            let reason = "a monitor's execution cannot be retried, because its job runs elsewhere: \
-                          run the job again there, and its ping will be recorded";
-            return Err(ServiceError::Unprepared { reason: reason.into() });
-        }
         let reopening = Reopening {
             cause: self.workflow_service().cause_of(&row)?,
             run: self.workflow_service().recalled_run_of(tenant, &row, as_of)?.map(Box::new),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{
-    self, Change, Incident, IncidentRequest, Kind, Outbox, Outcome, Selection, Subject, Tracker,
+    self, Change, Incident, IncidentRequest, Kind, Outbox, Selection, Subject, Tracker,
 };
 use escapement_domain::notification::{FailureStreak, NotificationRequest};
 use escapement_domain::response::Rejection;
@@ -257,24 +257,22 @@ impl NotificationService<'_> {
         self.view_notification(caller, name)?.ok_or_else(|| no_such(name))
     }
 
-    /// Records that the first channel accepted a test message, so that it no longer counts as failing.
-    pub(super) async fn record_successful_test(
+    /// Removes one undelivered message, or all of them.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn discard(
         self,
         caller: &Caller,
         name: &str,
-    ) -> Result<(), ServiceError> {
-        let tracker = self.tracker(caller.tenant(), name).unwrap_or_default();
-        for (id, outbox) in tracker.outboxes() {
-            if outbox.destination().step == 0 && outbox.failing().is_some() {
-                let request = IncidentRequest::Report {
-                    destination: id.clone(),
-                    message: None,
-                    outcome: Outcome::Accepted,
-                };
-                self.submit_incident_request(caller, name, request).await?;
-            }
-        }
-        Ok(())
+        message: Option<u64>,
+    ) -> Result<NotificationView, ServiceError> {
+        caller.may(Permission::ManageNotifications)?;
+        self.require_format(incident::CATCH_UP_FORMAT, "discarding messages").await?;
+        self.require_notification(caller, name).await?;
+        self.submit_incident_request(caller, name, IncidentRequest::Discard { message, since: Since })
+            .await?;
+        self.view_notification(caller, name)?.ok_or_else(|| no_such(name))
     }
 
     /// Resolves what is open at all pagers of a tenant that is about to be deleted. Afterwards the secrets of

@@ -124,7 +124,8 @@ impl NotificationService<'_> {
     }
 
     /// The names of a tenant's notifications that take quiet hours from a calendar.
-    pub(crate) fn users_of_calendar(self, tenant: &str, calendar: &str) -> Vec<Arc<str>> {
+    #[must_use]
+    pub fn users_of_calendar(self, tenant: &str, calendar: &str) -> Vec<Arc<str>> {
         let uses = |stored: &StoredNotification| {
             read_rule(stored).is_ok_and(|rule| rule.calendars.iter().any(|name| name == calendar))
         };

@@ -97,17 +97,12 @@ impl ScheduleService<'_> {
         Ok(CalendarPage { items, next })
     }
 
-    /// Deletes a calendar that no task or notification uses.
+    /// Deletes a calendar that no task uses.
     ///
     /// # Errors
     /// [`ServiceError`].
     pub async fn delete_calendar(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
-        self.barrier().await?;
-        let notifications = self.notification_service().users_of_calendar(caller.tenant(), name);
-        if !notifications.is_empty() && self.find_calendar(caller.tenant(), name).is_some() {
-            return Err(ServiceError::CalendarUsedByNotifications { name: name.into(), notifications });
-        }
         self.execute(caller, Intent::Shared(Request::DeleteCalendar { name: name.into() })).await.map(|_| ())
     }
 

@@ -59,6 +59,17 @@ impl ApplyContext<'_> {
         events
     }
 
+    /// A monitor has no workers, so the queue timeout of a manual start is a missed ping.
+    pub(in crate::replica) fn as_missed_ping(&self, tenant: TenantId, mut event: Event) -> Event {
+        if let Event::TaskTimedOut { task, cause: cause @ GiveUpCause::QueueTimeout, .. } = &mut event
+            && self.replica.format >= monitor::EXPECTED_PING_FORMAT
+            && self.replica.monitors.get(tenant, *task).is_some()
+        {
+            *cause = GiveUpCause::NoPing { since: Since };
+        }
+        event
+    }
+
     /// Updates the monitors whose tasks this command has touched, and migrates more tasks.
     pub(in crate::replica) fn follow_monitors(&mut self) {
         if self.replica.format < monitor::FORMAT {

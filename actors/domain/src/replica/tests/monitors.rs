@@ -3,6 +3,7 @@
 use super::*;
 use crate::codec::Since;
 use crate::command::Change;
+use crate::deadline::Deadline;
 use crate::monitor::MonitorState::{self, Down, Late, New, Paused, Up};
 use crate::monitor::{FORMAT, MonitorRequest, Ping, PingOutcome, QUEUE};
 use crate::task::state::PauseTerms;
@@ -35,9 +36,16 @@ impl Watched {
     }
 
     fn in_format(version: u8, trigger: Trigger) -> Self {
+        Self::with_deadline(version, trigger, None)
+    }
+
+    fn with_deadline(version: u8, trigger: Trigger, deadline: Option<Deadline>) -> Self {
         let action = Action::Queue { queue: QUEUE.into(), payload: None };
-        let definition =
-            Definition { queue_timeout: Some(Span::minutes(10)), ..Definition::new("job", trigger, action) };
+        let definition = Definition {
+            queue_timeout: Some(Span::minutes(10)),
+            deadline,
+            ..Definition::new("job", trigger, action)
+        };
         let mut watched = Self { world: World::new(), definition };
         watched.adopt(version);
         watched.world.create(JOB.0, &watched.definition, Some(HOUR));
@@ -270,4 +278,20 @@ fn a_rotation_revokes_earlier_keys_for_good() {
     );
     let keys = world.replica.monitors().keys();
     assert_eq!([keys.owner(&[1; 32]), keys.owner(&[2; 32])], [None, Some((world.tenant(), Some(JOB)))]);
+}
+
+#[test]
+fn a_deadline_counts_from_the_expected_ping() {
+    let created = World::new().now;
+    for (trigger, expected) in [(hourly(), created + HOUR), (on_the_hour(), HOUR)] {
+        let mut watched = Watched::with_deadline(18, trigger, Some(Deadline::After(Span::minutes(5))));
+        let timer = |watched: &Watched| watched.world.replica.deadlines().next().map(|at| at.0 - expected);
+        watched.advance_to(expected + MINUTE);
+        assert_eq!(timer(&watched), Some(5 * MINUTE), "the job is silent");
+        watched.ping_at(expected + 2 * MINUTE, START);
+        assert_eq!(watched.world.replica.deadlines().due(Timestamp(expected + 9 * MINUTE)).len(), 1);
+        assert_eq!(timer(&watched), Some(5 * MINUTE), "the job is running");
+        watched.ping_at(expected + 3 * MINUTE, SUCCESS);
+        assert_eq!(timer(&watched), None);
+    }
 }

@@ -94,14 +94,14 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// Sends a test message.
+/// Sends a test message to every destination, including the escalation steps.
 #[utoipa::path(
     post, path = "/api/notifications/{name}/test", operation_id = "test_notification", tag = "notifications",
     params(("name" = String, Path, description = "The name")),
     responses(
-        (status = 204, description = "The channel accepted the message", headers(("Escapement-Warning" = String, description = "Present if the delivery was insecure, such as a mail password sent in clear text"))),
+        (status = 204, description = "Every destination accepted the message", headers(("Escapement-Warning" = String, description = "Present if the delivery was insecure, such as a mail password sent in clear text"))),
         (status = 404, description = "Not found"),
-        (status = 502, description = "Delivery failed; `detail` gives the reason"),
+        (status = 502, description = "A destination did not accept it; `detail` gives the result of each"),
     )
 )]
 pub(crate) async fn test(call: Call, body: Content) -> HandlerResult {
@@ -258,5 +258,46 @@ async fn resend(call: &Call, body: &Content, message: Option<u64>) -> HandlerRes
     call.no_content(body)?;
     let caller = call.writer(None)?;
     let view = call.service.notification_service().resend(&caller, call.segment("name"), message).await?;
+    Ok(HttpResponse::Ok().json(Notification::from(view)))
+}
+
+/// Removes all undelivered messages.
+#[utoipa::path(
+    post, path = "/api/notifications/{name}/undelivered/discard", operation_id = "discard_undelivered_messages", tag = "notifications",
+    params(
+        ("name" = String, Path, description = "The notification's name"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour"),
+    ),
+    responses(
+        (status = 200, description = "The notification", body = Notification),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn discard_all(call: Call, body: Content) -> HandlerResult {
+    discard(&call, &body, None).await
+}
+
+/// Removes one undelivered message.
+#[utoipa::path(
+    post, path = "/api/notifications/{name}/undelivered/{number}/discard", operation_id = "discard_undelivered_message", tag = "notifications",
+    params(
+        ("name" = String, Path, description = "The notification's name"),
+        ("number" = u64, Path, description = "The message's number"),
+        ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour"),
+    ),
+    responses(
+        (status = 200, description = "The notification", body = Notification),
+        (status = 404, description = "The notification does not exist, or has no such undelivered message"),
+    )
+)]
+pub(crate) async fn discard_one(call: Call, body: Content) -> HandlerResult {
+    discard(&call, &body, Some(call.undelivered_message()?)).await
+}
+
+async fn discard(call: &Call, body: &Content, message: Option<u64>) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(body)?;
+    let caller = call.writer(None)?;
+    let view = call.service.notification_service().discard(&caller, call.segment("name"), message).await?;
     Ok(HttpResponse::Ok().json(Notification::from(view)))
 }

@@ -82,7 +82,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     delete, path = "/api/calendars/{name}", operation_id = "delete_calendar", tag = "calendars",
     params(("name" = String, Path, description = "The name"), ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour")),
     responses(
-        (status = 204, description = "Deleted"),
+        (status = 204, description = "Deleted", headers(("Escapement-Warning" = String, description = "Present if the calendar defined the quiet hours of notifications"))),
         (status = 404, description = "Not found"),
         (status = 409, description = "Tasks reference the calendar"),
     )
@@ -91,6 +91,14 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    call.service.schedule_service().delete_calendar(&caller, call.segment("name")).await?;
-    Ok(HttpResponse::NoContent().finish())
+    let name = call.segment("name");
+    call.service.schedule_service().delete_calendar(&caller, name).await?;
+    let mut response = HttpResponse::NoContent();
+    let notifications = call.service.notification_service().users_of_calendar(caller.tenant(), name);
+    if !notifications.is_empty() {
+        let names = notifications.join(", ");
+        let warning = format!("the calendar no longer defines quiet hours for these notifications: {names}");
+        response.insert_header(("Escapement-Warning", warning));
+    }
+    Ok(response.finish())
 }

@@ -155,10 +155,14 @@ impl Scenario {
         }
     }
 
-    /// Ends every snooze, resends what was refused, and delivers everything.
-    fn heal(&mut self) {
+    /// Ends every snooze, resends what was refused or only corrects the channels, and delivers everything.
+    fn heal(&mut self, resends: bool) {
         self.fixture.wait(ESCALATION_DELAY);
-        self.fixture.submit(IncidentRequest::Resend { message: None });
+        if resends {
+            self.fixture.submit(IncidentRequest::Resend { message: None });
+        } else {
+            self.fixture.replace(self.fixture.tracker().policy().clone());
+        }
         for destination in DESTINATIONS {
             self.fixture.wait(MESSAGE_GATHER_PERIOD);
             while self.deliver(destination, true) {
@@ -199,7 +203,7 @@ proptest! {
     })]
 
     #[test]
-    fn every_destination_converges_on_the_open_incidents(operations in operations()) {
+    fn every_destination_converges_on_the_open_incidents(operations in operations(), resends: bool) {
         let mut scenario = Scenario {
             fixture: Fixture::new(Policy { remind_every: Span::minutes(10), ..policy(&DESTINATIONS) }),
             failing: BTreeSet::new(),
@@ -211,7 +215,7 @@ proptest! {
             scenario.apply(operation);
         }
         scenario.fixture.assert_reproducible();
-        scenario.heal();
+        scenario.heal(resends);
         scenario.assert_converged();
     }
 }

@@ -113,8 +113,53 @@ fn a_refused_message_blocks_nothing_and_marks_its_destination_until_one_is_accep
     assert_eq!(fixture.world.names(), NOTHING, "the same error is recorded once");
     assert_eq!(fixture.outbox(PAGER).failing(), None);
     fixture.assert_reproducible();
-    assert_eq!(fixture.deliver(CHAT), ["opened t2#2"]);
-    assert_eq!((fixture.outbox(CHAT).failing(), fixture.outbox(CHAT).undelivered().len()), (None, 1));
+    assert_eq!(fixture.deliver(CHAT), ["opened t2#2", "opened t1#1"]);
+    assert_eq!((fixture.outbox(CHAT).failing(), fixture.outbox(CHAT).undelivered().len()), (None, 0));
+    fixture.assert_reproducible();
+}
+
+#[test]
+fn a_corrected_channel_receives_what_is_still_true() {
+    for (format, expected) in [(17, &[][..]), (18, &["opened t2#2", "resolved t1#1"][..])] {
+        let mut fixture = Fixture::on_format(format);
+        fixture.replace(policy(&[PAGER]));
+        fixture.fail([1, 2]);
+        fixture.recover([1]);
+        fixture.refuse(PAGER);
+        let message = Some(fixture.outbox(PAGER).undelivered()[1].envelope.number);
+        fixture.replace(policy(&[PAGER]));
+        assert_eq!(fixture.deliver(PAGER), expected);
+        fixture.submit(IncidentRequest::Resend { message });
+    }
+}
+
+#[test]
+fn a_message_that_is_refused_among_accepted_ones_is_tried_once_more() {
+    let mut fixture = Fixture::new(policy(&[PAGER]));
+    fixture.fail([1]);
+    fixture.refuse(PAGER);
+    fixture.fail([2]);
+    fixture.wait(Span::ZERO);
+    let message = fixture.outbox(PAGER).next_message().expect("the second failure").number;
+    fixture.report(PAGER, message, Outcome::Accepted);
+    assert_eq!(fixture.refuse(PAGER), ["opened t1#1"]);
+    fixture.fail([3]);
+    assert_eq!(fixture.deliver(PAGER), ["opened t3#3"]);
+    assert_eq!(fixture.outbox(PAGER).undelivered().len(), 1);
+}
+
+#[test]
+fn a_discarded_message_is_never_sent() {
+    let mut fixture = Fixture::new(policy(&[PAGER]));
+    fixture.fail([1, 2]);
+    fixture.refuse(PAGER);
+    let message = fixture.outbox(PAGER).undelivered()[0].envelope.number;
+    let discard = IncidentRequest::Discard { message: Some(message), since: Since };
+    fixture.submit(discard.clone());
+    assert_eq!(fixture.request(discard), Err(Rejection::NoSuchMessage { message, since: Since }));
+    fixture.submit(IncidentRequest::Resend { message: None });
+    assert_eq!(fixture.deliver(PAGER), ["opened t2#2"]);
+    fixture.assert_reproducible();
 }
 
 #[test]
@@ -127,8 +172,7 @@ fn a_resent_message_keeps_its_number() {
     fixture.submit(resend.clone());
     assert_eq!(fixture.outbox(PAGER).next_message().map(|next| next.number), Some(message));
     assert_eq!(fixture.request(resend), Err(Rejection::NoSuchMessage { message, since: Since }));
-    assert_eq!(fixture.deliver(PAGER), ["opened t2#2"]);
-    assert_eq!(fixture.outbox(PAGER).undelivered().len(), 1);
+    assert_eq!(fixture.deliver(PAGER), ["opened t2#2", "opened t1#1"]);
 }
 
 #[test]
@@ -156,9 +200,8 @@ fn a_resent_recovery_does_not_hide_a_newer_failure() {
         fixture.recover([1]);
         fixture.refuse(destination);
         fixture.fail([1]);
-        assert_eq!(fixture.deliver(destination), ["opened t1#2"]);
-        fixture.submit(IncidentRequest::Resend { message: None });
-        assert_eq!(fixture.deliver(destination), expected);
+        let delivered = [fixture.deliver(destination), fixture.deliver(destination)].concat();
+        assert_eq!(delivered, [&["opened t1#2"], expected].concat());
     }
 }
 
@@ -169,9 +212,11 @@ fn a_channel_that_replaces_a_failing_one_takes_over_its_messages() {
     fixture.refuse(CHAT);
     fixture.fail([2]);
     fixture.replace(policy(&["0-teams"]));
-    assert_eq!(fixture.world.names(), ["DestinationRecovered", "NotificationConfigured"]);
+    assert_eq!(
+        fixture.world.names(),
+        ["DestinationRecovered", "NotificationConfigured", "NotificationResent"]
+    );
     assert_eq!(fixture.outbox("0-teams").failing(), None);
-    fixture.submit(IncidentRequest::Resend { message: None });
     assert_eq!(fixture.deliver("0-teams"), ["opened t1#1", "opened t2#2"]);
 }
 
