@@ -64,6 +64,12 @@ pub(super) struct DefinitionOptions {
     /// Run this command line with /bin/sh
     #[arg(long, value_name = "COMMAND", group = "action", help_heading = "What it does")]
     shell: Option<String>,
+    /// Working directory of the program: an absolute path, or ~ for its home; `none` restores the temporary one
+    #[arg(long, value_name = "PATH", help_heading = "What it does")]
+    directory: Option<String>,
+    /// An environment variable of the program; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "What it does")]
+    env: Vec<(String, String)>,
     /// Put the work in this queue for an external worker
     #[arg(long, value_name = "NAME", group = "action", help_heading = "What it does")]
     queue: Option<String>,
@@ -279,6 +285,12 @@ impl DefinitionOptions {
             }
             task.within("action", |call| self.put_into_call(call));
         }
+        if self.directory.is_some() || !self.env.is_empty() {
+            if task.kind("action").as_deref() != Some("process") {
+                return Err(Failure::Usage("--directory and --env require --shell or a program".into()));
+            }
+            task.within("action", |process| self.put_into_process(process));
+        }
         let queue = task.read::<Fields>("action").and_then(|action| action.read::<String>("queue"));
         match &self.grace {
             Some(grace) if queue.as_deref() == Some(PINGS) => task.set("queue_timeout", grace),
@@ -306,6 +318,17 @@ impl DefinitionOptions {
         }
         let (program, arguments) = self.program.split_first()?;
         Some(json!({ "type": "process", "program": program, "args": arguments }))
+    }
+
+    fn put_into_process(&self, process: &mut Fields) {
+        match self.directory.as_deref() {
+            Some("none") => drop(process.0.remove("directory")),
+            Some(directory) => process.set("directory", &directory),
+            None => {}
+        }
+        if !self.env.is_empty() {
+            process.within("env", |env| self.env.iter().for_each(|(name, value)| env.set(name, value)));
+        }
     }
 
     fn put_into_call(&self, call: &mut Fields) {
@@ -404,6 +427,8 @@ mod tests {
         let program =
             json!({ "type": "process", "program": "/a", "args": [], "env": { "A": "1" }, "user": "u" });
         check("action", &program, &["--", "/b"], "program", json!("/b"));
+        check("action", &program, &["--directory", "/srv"], "directory", json!("/srv"));
+        check("action", &program, &["--env", "B=x=2"], "env", json!({ "A": "1", "B": "x=2" }));
         let shell = json!({ "type": "process", "shell": "b", "env": { "A": "1" }, "user": "u" });
         assert_eq!(changed("action", &program, &["--shell", "b"]).expect("accepted"), shell);
         let queue = json!({ "type": "queue", "queue": "a", "payload": 7 });
@@ -432,7 +457,8 @@ mod tests {
         let manual = json!({ "type": "manual" });
         let once = changed("trigger", &manual, &["--at", "2099-01-01", "--timezone", "Asia/Tokyo"]);
         assert_eq!(once.expect("accepted"), json!({ "type": "once", "at": "2098-12-31T15:00:00.000Z" }));
-        let wrong: [&[&str]; 4] = [
+        let wrong: [&[&str]; 5] = [
+            &["--directory", "/"],
             &["--at", "soon"],
             &["--at", "8:00", "--timezone", "Mars"],
             &["--condition", "x"],

@@ -83,6 +83,8 @@ pub(crate) struct Launch {
     pub(crate) memory_group: Option<PathBuf>,
     /// Removed with all its contents at the end; the program works in [`Launch::working_directory`].
     pub(crate) directory: PathBuf,
+    /// Replaces [`Launch::working_directory`], and is never removed.
+    pub(crate) chosen_directory: Option<PathBuf>,
     /// Fallback timeout, for a node that is alive but never sends a stop request.
     pub(crate) last_resort_ms: u64,
 }
@@ -376,6 +378,7 @@ fn starter(launch: &Launch, group: Option<&Group>) -> Command {
             launch.run_as.map_or_else(|| "-".to_owned(), |run_as| run_as.to_string()),
         ])
         .arg(group.map_or(Path::new("-"), Group::path))
+        .arg(launch.chosen_directory.as_deref().unwrap_or(Path::new(".")))
         .arg(&launch.program)
         .args(&launch.args)
         .env_clear()

@@ -45,7 +45,7 @@ use super::secrets::{MaskingExecutor, SecretUse};
 use super::users::Identity;
 use super::{ExecutorError, descriptors, failed, failure, items, umask};
 use end::{Stopped, end};
-use environment::environment;
+use environment::{chosen_directory, environment};
 pub(super) use rules::ResolvedRules;
 
 /// Grace period after the SIGTERM on timeout.
@@ -292,11 +292,13 @@ impl Attempt {
             .spawn()?;
         let (from_guardian, mut to_guardian) = here.into_split();
         let name = directory.file_name().and_then(|name| name.to_str());
+        let env = environment(order, action, &identity.account, directory);
         let launch = Launch {
+            chosen_directory: chosen_directory(action, &env),
             arguments: inner.launcher.arguments.clone(),
             program: action.program.clone(),
             args: action.args.clone(),
-            env: environment(order, action, &identity.account, directory),
+            env,
             stdin: action.stdin.clone(),
             limits: Limits {
                 memory: action.limits.memory,

@@ -76,6 +76,10 @@ pub struct ProcessAction {
     /// The user to run as, from those that the node allows for the tenant. Defaults to the first of them.
     #[serde(with = "Since::<10>")]
     pub user: Option<String>,
+    /// Its working directory: an absolute path, or one that begins with `~` for its `HOME`. If absent, a
+    /// temporary one.
+    #[serde(with = "Since::<18>")]
+    pub directory: Option<String>,
 }
 
 impl ProcessAction {
@@ -89,6 +93,7 @@ impl ProcessAction {
             stdin: None,
             limits: ProcessLimits::default(),
             user: None,
+            directory: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 //! One file per format. Invariant: nothing is skipped silently. Does not contain: storing the definitions.
 
 mod calendar_event;
+mod conversion;
 mod crontab;
 mod dkron;
 mod kubernetes;
@@ -13,6 +14,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, SourceFile};
 pub use self::crontab::Crontab;
 pub use self::crontab::crontab;
 pub use self::dkron::dkron;

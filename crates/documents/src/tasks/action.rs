@@ -72,6 +72,10 @@ pub(crate) enum Action {
         /// tenant. Default: the first one.
         #[serde(default)]
         user: Option<String>,
+        /// Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`, or
+        /// `~/PATH`. Default: a temporary directory.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        directory: Option<String>,
     },
     /// Waits in a queue until an external worker leases it.
     Queue {
@@ -147,6 +151,7 @@ impl From<domain::Action> for Action {
                 stdin: process.stdin,
                 limits: process.limits.into(),
                 user: process.user,
+                directory: process.directory,
             },
             domain::Action::Queue { queue, payload } => Self::Queue { queue, payload: json(payload) },
             domain::Action::Builtin { operation, parameters } => Self::Builtin {

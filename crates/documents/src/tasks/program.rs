@@ -79,6 +79,7 @@ pub(super) fn read(
     let limits = fields
         .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
     let user = fields.read("user", errors, |field, errors| user(field, context, errors));
+    let directory = fields.read("directory", errors, directory);
     let (program, args) = command?;
     Some(ProcessAction {
         program,
@@ -87,7 +88,17 @@ pub(super) fn read(
         stdin,
         limits: limits.map(Into::into).unwrap_or_default(),
         user,
+        directory,
     })
+}
+
+fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let path = field.text(1..=PATH_BYTES_MAX, no_nul, " without NUL", errors)?;
+    if path.starts_with('/') || path == "~" || path.starts_with("~/") {
+        return Some(path);
+    }
+    errors.add(&field.pointer, format!("expected an absolute path, `~` or `~/PATH`, got `{}`", shown(&path)));
+    None
 }
 
 /// Reads the user that the program runs as. Placement ignores users, so this node's list decides.

@@ -24,8 +24,10 @@ pub(super) fn start(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let limits = [next(), next(), next()].map(|limit| limit.to_str().and_then(|limit| limit.parse().ok()));
     let run_as = next().to_str().and_then(|run_as| run_as.parse().ok());
     let group = Some(PathBuf::from(next())).filter(|group| group.is_absolute());
+    let directory = PathBuf::from(next());
     let program = next();
-    let error = match assume(group.as_deref(), run_as, limits) {
+    // The directory is entered as the program's user, so that the node's permissions do not apply.
+    let error = match assume(group.as_deref(), run_as, limits).and_then(|()| enter(&directory)) {
         Ok(()) => exec_program(&guardian, limits, &program, arguments),
         Err(error) => error,
     };
@@ -49,6 +51,12 @@ fn assume(
         return Err(io::Error::other(why));
     }
     Ok(())
+}
+
+fn enter(directory: &Path) -> io::Result<()> {
+    std::env::set_current_dir(directory).map_err(|error| {
+        io::Error::other(format!("cannot enter the directory {}: {error}", directory.display()))
+    })
 }
 
 /// Applies the limits and executes the program. Returns only on failure.

@@ -3,7 +3,7 @@
 //! Does not contain: the node's environment.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::ProcessAction;
@@ -59,4 +59,14 @@ pub(super) fn environment(
         environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.clone());
     }
     environment
+}
+
+/// The working directory that a task chose, with `~` replaced by the `HOME` of its environment.
+pub(super) fn chosen_directory(
+    action: &ProcessAction,
+    environment: &BTreeMap<String, String>,
+) -> Option<PathBuf> {
+    let path = action.directory.as_deref()?;
+    let in_home = path.strip_prefix('~').zip(environment.get("HOME"));
+    Some(in_home.map_or_else(|| path.into(), |(rest, home)| format!("{home}{rest}").into()))
 }

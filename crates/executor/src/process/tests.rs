@@ -140,6 +140,24 @@ async fn the_exit_code_decides_the_outcome() {
 }
 
 #[tokio::test]
+async fn a_chosen_directory_is_entered_and_never_removed() {
+    let home = tempfile::tempdir().expect("a directory");
+    let path = home.path().join("data");
+    let text = |path: &std::path::Path| path.display().to_string();
+    let env = [("HOME".to_owned(), text(home.path()))].into();
+    let action = ProcessAction { directory: Some("~/data".into()), env, ..shell("echo x >> kept") };
+    let error = format!(
+        "cannot start /bin/sh: cannot enter the directory {}: No such file or directory (os error 2)",
+        text(&path)
+    );
+    assert_eq!(run(action.clone()).await.end, failed(error));
+    std::fs::create_dir(&path).expect("created");
+    run(action.clone()).await;
+    run(ProcessAction { directory: Some(text(&path)), ..action }).await;
+    assert_eq!(std::fs::read_to_string(path.join("kept")).expect("kept"), "x\nx\n");
+}
+
+#[tokio::test]
 async fn a_start_failure_reports_the_reason() {
     let missing = ProcessAction { program: "/nowhere/tool".into(), ..shell("") };
     let error = "cannot start /nowhere/tool: No such file or directory (os error 2)";

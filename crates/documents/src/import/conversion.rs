@@ -1,0 +1,125 @@
+//! The result of converting another scheduler's files: tasks, notifications, and notes with their locations.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::{Value, json};
+
+/// A file that was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceFile {
+    /// Its path, as notes show it.
+    pub path: String,
+    /// Its content.
+    pub text: String,
+}
+
+/// A place in the input.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Location {
+    /// The file.
+    pub file: String,
+    /// The line, from 1; absent if the whole file is meant.
+    pub line: Option<usize>,
+}
+
+impl Location {
+    /// A whole file.
+    pub fn file(file: impl Into<String>) -> Self {
+        Self { file: file.into(), line: None }
+    }
+
+    /// A line of a file, from 1.
+    pub fn line(file: impl Into<String>, line: usize) -> Self {
+        Self { file: file.into(), line: Some(line) }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            Some(line) => write!(formatter, "{}:{line}", self.file),
+            None => formatter.write_str(&self.file),
+        }
+    }
+}
+
+/// What a note means for the imported jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoteKind {
+    /// A file, job or setting was left out, or behaves differently. A strict import fails.
+    NotConverted,
+    /// The job was converted, and there is something to know or to set up.
+    Advice,
+}
+
+/// A remark about a place in the input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// The place.
+    pub at: Location,
+    /// Its meaning.
+    pub kind: NoteKind,
+    /// The remark.
+    pub text: String,
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.at, self.text)
+    }
+}
+
+/// A converted job.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConvertedTask {
+    /// Where the job is defined.
+    pub at: Location,
+    /// The task definition in the API's format.
+    pub definition: Value,
+    /// The name under which release 0.1.0 imported the job, so that another import updates that task.
+    pub former_name: Option<String>,
+}
+
+/// The result of an import.
+#[derive(Debug, Default, PartialEq)]
+pub struct Conversion {
+    /// The tasks, with unique names.
+    pub tasks: Vec<ConvertedTask>,
+    /// Notifications in the format of task files, each with a `name`.
+    pub notifications: Vec<Value>,
+    /// The notes, in the order in which they were found.
+    pub notes: Vec<Note>,
+}
+
+impl Conversion {
+    /// Adds a task, with a number after its name if that is taken.
+    pub fn add(&mut self, mut task: ConvertedTask) {
+        let taken: BTreeSet<&str> =
+            self.tasks.iter().filter_map(|one| one.definition["name"].as_str()).collect();
+        let name = task.definition["name"].as_str().unwrap_or_default().to_owned();
+        let numbered = (2..).map(|number| format!("{name}-{number}"));
+        let free = std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name.as_str()));
+        task.definition["name"] = json!(free);
+        self.tasks.push(task);
+    }
+
+    /// Records that something was left out or behaves differently.
+    pub fn not_converted(&mut self, at: &Location, text: impl fmt::Display) {
+        self.notes.push(Note { at: at.clone(), kind: NoteKind::NotConverted, text: text.to_string() });
+    }
+
+    /// Records something to know about a job that was converted.
+    pub fn advise(&mut self, at: &Location, text: impl fmt::Display) {
+        self.notes.push(Note { at: at.clone(), kind: NoteKind::Advice, text: text.to_string() });
+    }
+}
+
+impl From<Conversion> for super::Imported {
+    fn from(conversion: Conversion) -> Self {
+        Self {
+            tasks: conversion.tasks.into_iter().map(|task| task.definition).collect(),
+            notes: conversion.notes.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
