@@ -5,6 +5,7 @@
 # A token for the command line:
 #   kubectl exec escapement-0 -- escapement token mint --key-file /etc/escapement/keys/jwt.key \
 #     --subject me --tenant acme --role admin --role cluster-admin --ttl 12h
+# Metrics need a token, which scrape annotations cannot send: use packaging/prometheus/pod-monitor.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -39,6 +40,9 @@ data:
 
     [execution]
     stop_timeout = "300s"        # how long a stopping pod waits for its jobs; change terminationGracePeriodSeconds with it
+    # The private addresses that tasks may call: the usual ranges of pods and services. Narrow them to your cluster's,
+    # and add its IPv6 ranges if it has any. They leave out the metadata services of cloud providers.
+    egress_allow = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/11"]
     env_deny = [                 # variables that tasks may not set, because they make an allowed program load other code
       "LD_*", "GCONV_PATH", "GLIBC_TUNABLES", "OPENSSL_CONF", "OPENSSL_ENGINES", "OPENSSL_MODULES",
       "ENV", "BASH_ENV", "BASH_FUNC_*", "BASHOPTS", "SHELLOPTS", "PS4", "ZDOTDIR",
@@ -105,7 +109,6 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: escapement}
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7070"}
     spec:
       # execution.stop_timeout, plus 30 s to hand over attempts and the leadership.
       terminationGracePeriodSeconds: 330
@@ -126,6 +129,15 @@ spec:
           image: escapement        # packaging/Dockerfile
           # Node 1 is pod 0.
           command: ["/bin/sh", "-euc", "exec escapement server --config /etc/escapement/cluster.toml --node $((${HOSTNAME##*-} + 1))"]
+          env:
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # The base of callback URLs and of links in notifications. The service's full name works from every
+            # namespace. With an Ingress, put its URL here, so that the links work in a browser.
+            - {name: PUBLIC_URL, value: "http://escapement.$(POD_NAMESPACE).svc:7070"}
+            - {name: ESCAPEMENT__NODE__1__PUBLIC_URL, value: "$(PUBLIC_URL)"}
+            - {name: ESCAPEMENT__NODE__2__PUBLIC_URL, value: "$(PUBLIC_URL)"}
+            - {name: ESCAPEMENT__NODE__3__PUBLIC_URL, value: "$(PUBLIC_URL)"}
           ports:
             - {name: http, containerPort: 7070}
             - {name: peer, containerPort: 7170}
