@@ -1,156 +1,197 @@
 //! Imports Kubernetes CronJobs. Tasks start programs, so containers are run with `docker run`.
 
-use serde_json::{Map, Value, json};
+mod container;
+#[cfg(test)]
+mod tests;
+mod variables;
 
-use super::{Imported, UNLIMITED, put};
+use escapement_domain::limits::{SPAN_MAX, TIMEOUT_MAX};
+use escapement_domain::timestamp::Span;
+use escapement_formats::json::shown;
+use serde_json::{Value, json};
 
-const DOCKER: &str = "/usr/bin/docker";
+use super::job_fields::{FormerNames, PARSED_INPUT, attempts, capped, labels};
+use super::robfig::{self, Dialect};
+use super::source_tree::{Entry, Node, Refusal};
+use super::source_yaml::for_each_document;
+use super::{Conversion, ConvertedTask, Imported, SourceFile, UNLIMITED, put};
+
+const DEFAULT_BACKOFF_LIMIT: u64 = 6;
+/// Metadata that the API server maintains.
+const SERVER_METADATA: [&str; 6] =
+    ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields", "selfLink"];
+const HISTORY_REASON: &str = "the cluster's retention settings apply";
+const METADATA_REASON: &str = "only the CronJob's own labels are kept";
+
+/// Converts the CronJobs in YAML or JSON files to tasks. `zone` applies to schedules that name none.
+#[must_use]
+pub fn convert_kubernetes(files: &[SourceFile], zone: &str) -> Conversion {
+    let mut conversion = Conversion::default();
+    for file in files {
+        let mut importer = Importer { file: &file.path, zone, former_names: FormerNames::default() };
+        for_each_document(file, &mut conversion, |object, conversion| {
+            importer.object(object, None, conversion);
+        });
+    }
+    conversion
+}
 
 /// Converts the CronJobs among `objects` to tasks.
+#[must_use]
 pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
-    let mut imported = Imported::default();
-    for object in objects {
-        match (object["kind"].as_str(), object["items"].as_array()) {
-            (Some("CronJob"), _) => job(object, zone, &mut imported),
-            (_, Some(items)) => {
-                let mut within = kubernetes(items, zone);
-                within.tasks.into_iter().for_each(|task| imported.add(task));
-                imported.notes.append(&mut within.notes);
-            }
-            (Some(kind), _) => imported.note(kind, "skipped: not a CronJob"),
-            (None, _) => {}
-        }
+    let mut conversion = Conversion::default();
+    let mut importer = Importer { file: PARSED_INPUT, zone, former_names: FormerNames::default() };
+    for object in objects.iter().filter(|object| !object.is_null()) {
+        importer.object(&Node::from_json(object), None, &mut conversion);
     }
-    imported
+    conversion.into()
 }
 
-fn job(object: &Value, zone: &str, imported: &mut Imported) {
-    let name = object["metadata"]["name"].as_str().unwrap_or("job");
-    let spec = &object["spec"];
-    let job = &spec["jobTemplate"]["spec"];
-    let pod = &job["template"]["spec"];
-    let Some(container) = pod["containers"].get(0) else {
-        imported.note(name, "the job has no container");
-        return;
-    };
-    if pod["containers"].get(1).is_some() || pod["initContainers"].get(0).is_some() {
-        imported.note(name, "only the first container is imported");
-    }
-    for field in ["volumeMounts", "envFrom", "resources"] {
-        if !container[field].is_null() {
-            imported.note(name, format!("the container's `{field}` is not imported"));
+struct Importer<'a> {
+    file: &'a str,
+    zone: &'a str,
+    former_names: FormerNames,
+}
+
+impl Importer<'_> {
+    /// `item_kind` is the kind that a typed list, such as `CronJobList`, implies for its items.
+    fn object(&mut self, node: &Node, item_kind: Option<&str>, conversion: &mut Conversion) {
+        let object = node.entry();
+        let kind = object.get("kind").text().or(item_kind);
+        let items = object.get("items");
+        if kind == Some("CronJob") {
+            self.cron_job(node, conversion);
+        } else if items.is_collection() {
+            let item_kind = kind.and_then(|kind| kind.strip_suffix("List")).filter(|kind| !kind.is_empty());
+            for item in items.nodes() {
+                self.object(item, item_kind, conversion);
+                item.entry().accept();
+            }
+            object.get("apiVersion").accept();
+            object.get("metadata").accept();
+            node.report(self.file, "List", conversion);
+        } else {
+            let name = object.get("metadata").get("name").peek().map(|name| format!(" `{}`", shown(name)));
+            let subject = format!("{}{}", shown(kind.unwrap_or("the document")), name.unwrap_or_default());
+            object.refusal("it is not a CronJob").report(self.file, &subject, conversion);
         }
     }
-    let overlap = match spec["concurrencyPolicy"].as_str() {
-        Some("Forbid") => "skip",
-        Some("Replace") => "cancel_running",
-        _ => "allow",
-    };
-    let seconds =
-        |value: &Value| value.as_u64().map(|seconds| json!(format!("{seconds}s"))).unwrap_or_default();
+
+    fn cron_job(&mut self, node: &Node, conversion: &mut Conversion) {
+        let object = node.entry();
+        let metadata = object.get("metadata");
+        let own_name = metadata.get("name").text().unwrap_or("job");
+        // The name must not depend on the other jobs in the input: namespaces may be imported one by one.
+        let name = match metadata.get("namespace").text() {
+            None | Some("default") => own_name.to_owned(),
+            Some(namespace) => format!("{namespace}.{own_name}"),
+        };
+        let pod = object.get("spec").get("jobTemplate").get("spec").get("template").get("spec");
+        let had_task = !pod.get("containers").nodes().is_empty();
+        let former_name = if had_task { self.former_names.assign(own_name) } else { None };
+        match task(object, &name, self.zone) {
+            Ok(definition) => {
+                node.report(self.file, &name, conversion);
+                conversion.add(ConvertedTask { at: node.location(self.file), definition, former_name });
+            }
+            Err(refusal) => refusal.report(self.file, &format!("`{}`", shown(&name)), conversion),
+        }
+    }
+}
+
+fn task(object: Entry<'_>, name: &str, zone: &str) -> Result<Value, Refusal> {
+    let spec = object.get("spec");
+    let job = spec.get("jobTemplate").get("spec");
+    let pod = job.get("template").get("spec");
+    let policy = spec.get("concurrencyPolicy");
+    let overlap = policy.parsed("Allow, Forbid or Replace", |policy| match policy {
+        "Allow" => Some("allow"),
+        "Forbid" => Some("skip"),
+        "Replace" => Some("cancel_running"),
+        _ => None,
+    });
     let mut task = json!({
         "name": name,
-        "trigger": { "type": "cron", "expression": spec["schedule"], "timezone": spec["timeZone"].as_str().unwrap_or(zone) },
-        "action": action(container, name, imported),
-        "timeout": UNLIMITED,
-        "overlap": overlap,
-        "retry": { "max_attempts": job["backoffLimit"].as_u64().unwrap_or(6).saturating_add(1) },
+        "trigger": trigger(spec, zone)?,
+        "action": container::action(pod)?,
+        "timeout": deadline(pod, TIMEOUT_MAX).unwrap_or_else(|| UNLIMITED.into()),
+        "overlap": overlap.unwrap_or("allow"),
+        "retry": { "max_attempts": attempts(job.get("backoffLimit"), DEFAULT_BACKOFF_LIMIT) },
     });
-    put(&mut task, "execution_timeout", seconds(&job["activeDeadlineSeconds"]));
-    if !spec["startingDeadlineSeconds"].is_null() {
-        task["misfire"] =
-            json!({ "policy": "run_latest", "window": seconds(&spec["startingDeadlineSeconds"]) });
+    if task["retry"]["max_attempts"] != 1 {
+        task["retry"]["initial_delay"] = json!("10s");
+        task["retry"]["max_delay"] = json!("6m");
     }
-    put(&mut task, "labels", object["metadata"]["labels"].clone());
-    if spec["suspend"] == true {
-        task["state"] = json!("paused");
-    }
-    imported.add(task);
-}
-
-fn action(container: &Value, name: &str, imported: &mut Imported) -> Value {
-    let mut arguments = vec![json!("run"), json!("--rm")];
-    let mut variables = Map::new();
-    for variable in container["env"].as_array().into_iter().flatten() {
-        let Some(named) = variable["name"].as_str() else { continue };
-        match &variable["value"] {
-            Value::Null => {
-                imported.note(name, format!("variable {named} has no literal value and is not imported"))
-            }
-            value => {
-                // Docker copies the value from its own environment into the container's.
-                arguments.extend([json!("--env"), json!(named)]);
-                variables.insert(named.to_owned(), value.clone());
-            }
+    put(&mut task, "execution_timeout", json!(deadline(job, SPAN_MAX)));
+    let starting_deadline = spec.get("startingDeadlineSeconds");
+    if let Some(seconds) = starting_deadline.integer() {
+        let window = capped(Span(seconds.saturating_mul(1_000)), SPAN_MAX, starting_deadline);
+        task["misfire"] = json!({ "policy": "run_latest", "window": window });
+        // The default grace of a minute would admit later starts than the deadline does.
+        if (1..60).contains(&seconds) {
+            task["misfire"]["grace"] = json!(window);
         }
     }
-    let mut command = container["command"].as_array().cloned().unwrap_or_default();
-    if !command.is_empty() {
-        arguments.extend([json!("--entrypoint"), command.remove(0)]);
+    let metadata = object.get("metadata");
+    let namespace = std::iter::once(("namespace", metadata.get("namespace")));
+    put(&mut task, "labels", labels(metadata.get("labels").fields().chain(namespace)));
+    if spec.get("suspend").boolean() == Some(true) {
+        task["state"] = json!("paused");
     }
-    arguments.push(container["image"].clone());
-    arguments.append(&mut command);
-    arguments.extend(container["args"].as_array().cloned().unwrap_or_default());
-    let mut action = json!({ "type": "process", "program": DOCKER, "args": arguments });
-    put(&mut action, "env", variables.into());
-    action
+    accept_bookkeeping(object);
+    Ok(task)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cron_job_becomes_a_task() {
-        let text = "
-apiVersion: batch/v1
-kind: CronJob
-metadata: {name: report, labels: {team: qa}}
-spec:
-  schedule: '*/10 * * * *'
-  timeZone: Europe/Berlin
-  concurrencyPolicy: Forbid
-  suspend: true
-  jobTemplate:
-    spec:
-      backoffLimit: 2
-      activeDeadlineSeconds: 600
-      template:
-        spec:
-          containers:
-          - image: example/report:7
-            command: [/bin/report, --all]
-            args: [daily]
-            env: [{name: LEVEL, value: info}, {name: KEY, valueFrom: {secretKeyRef: {name: s, key: k}}}]
-";
-        let object: Value = serde_saphyr::from_str(text).expect("YAML");
-        let found = kubernetes(&[object], "UTC");
-        let arguments = [
-            "run",
-            "--rm",
-            "--env",
-            "LEVEL",
-            "--entrypoint",
-            "/bin/report",
-            "example/report:7",
-            "--all",
-            "daily",
-        ];
-        let expected = json!({
-            "name": "report", "labels": { "team": "qa" }, "state": "paused",
-            "trigger": { "type": "cron", "expression": "*/10 * * * *", "timezone": "Europe/Berlin" },
-            "action": { "type": "process", "program": DOCKER, "args": arguments, "env": { "LEVEL": "info" } },
-            "timeout": "7d", "execution_timeout": "600s", "overlap": "skip", "retry": { "max_attempts": 3 },
-        });
-        assert_eq!(found.tasks, [expected]);
-        assert_eq!(found.notes, ["report: variable KEY has no literal value and is not imported"]);
+fn trigger(spec: Entry<'_>, default_zone: &str) -> Result<Value, Refusal> {
+    let source = spec.get("schedule");
+    let (prefix, schedule) =
+        robfig::split_zone(source.text().ok_or_else(|| source.refusal("it has no `schedule`"))?);
+    let time_zone = spec.get("timeZone");
+    let named = time_zone.text();
+    if prefix.is_some() && prefix != named {
+        time_zone.omit("the zone in `schedule` takes precedence");
     }
+    Ok(robfig::trigger(schedule, prefix.or(named).unwrap_or(default_zone), Dialect::Kubernetes, source))
+}
 
-    #[test]
-    fn the_largest_backoff_limit_does_not_overflow() {
-        let job = json!({ "backoffLimit": u64::MAX, "template": { "spec": { "containers": [{}] } } });
-        let imported =
-            kubernetes(&[json!({ "kind": "CronJob", "spec": { "jobTemplate": { "spec": job } } })], "UTC");
-        assert_eq!(imported.tasks[0]["retry"]["max_attempts"], u64::MAX);
+/// The `activeDeadlineSeconds` of a job or a pod.
+fn deadline(spec: Entry<'_>, max: Span) -> Option<String> {
+    let source = spec.get("activeDeadlineSeconds");
+    let seconds = source.integer()?;
+    if seconds == 0 {
+        source.omit("a time limit must be positive");
+        return None;
+    }
+    Some(capped(Span(seconds.saturating_mul(1_000)), max, source))
+}
+
+/// Accounts for the fields that do not affect a run, and for the defaults that `kubectl get` prints.
+fn accept_bookkeeping(object: Entry<'_>) {
+    object.get("apiVersion").accept_if(&["batch/v1", "batch/v1beta1", "batch/v2alpha1"]);
+    object.get("status").accept();
+    let metadata = object.get("metadata");
+    for key in SERVER_METADATA {
+        metadata.get(key).accept();
+    }
+    for (name, annotation) in metadata.get("annotations").fields() {
+        if name == "kubectl.kubernetes.io/last-applied-configuration" {
+            annotation.accept();
+        } else {
+            annotation.omit_harmless("tasks have no annotations");
+        }
+    }
+    let spec = object.get("spec");
+    spec.get("successfulJobsHistoryLimit").omit_harmless(HISTORY_REASON);
+    spec.get("failedJobsHistoryLimit").omit_harmless(HISTORY_REASON);
+    let job = spec.get("jobTemplate").get("spec");
+    job.get("ttlSecondsAfterFinished").omit_harmless(HISTORY_REASON);
+    job.get("parallelism").accept_if(&["1"]);
+    job.get("completions").accept_if(&["1"]);
+    job.get("completionMode").accept_if(&["NonIndexed"]);
+    job.get("suspend").accept_if(&["false"]);
+    // A pod's annotations remain unread: they can inject sidecars and secrets.
+    for template in [spec.get("jobTemplate"), job.get("template")] {
+        template.get("metadata").get("name").accept();
+        template.get("metadata").get("labels").omit_harmless(METADATA_REASON);
     }
 }
