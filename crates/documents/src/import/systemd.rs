@@ -1,11 +1,32 @@
 //! Imports systemd timers and the services that they start.
+//!
+//! Each trigger of a timer becomes a task that runs the service's commands as a shell script. The converters
+//! take the settings that they understand out of a unit, and the rest is reported.
 
-use std::collections::BTreeMap;
+mod commands;
+mod conditions;
+mod environment;
+mod service;
+mod settings;
+mod shell_word;
+mod specifiers;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod timer;
+mod unit_files;
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
 
-use super::calendar_event::cron;
-use super::{Imported, UNLIMITED, put};
+use escapement_domain::limits::DESCRIPTION_BYTES_MAX;
+use serde_json::json;
+
+use self::settings::{Refusal, Settings};
+use self::specifiers::{Manager, Specifiers, UnitName};
+use self::unit_files::UnitFiles;
+use super::{Conversion, ConvertedTask, Imported, Location, put};
 
 /// A unit file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,198 +37,192 @@ pub struct Unit {
     pub text: String,
 }
 
-/// The settings of a unit by section and name, each with its values in order.
-type Settings = BTreeMap<(String, String), Vec<String>>;
-
-/// Converts the timers among `units` to tasks.
+/// Converts the timers among `units` to tasks. Reads no files, and so no drop-ins.
+#[must_use]
 pub fn systemd(units: &[Unit], zone: &str) -> Imported {
-    let mut imported = Imported::default();
-    for timer in units {
-        let Some(stem) = timer.name.strip_suffix(".timer") else { continue };
-        let settings = settings(&timer.text);
-        let last = |section: &str, name: &str| last(&settings, section, name);
-        let service_name = last("Timer", "Unit").unwrap_or(format!("{stem}.service"));
-        let Some(service) = units.iter().find(|unit| unit.name == service_name) else {
-            imported
-                .note(&timer.name, format!("{service_name}, which it starts, is not among the given files"));
-            continue;
-        };
-        let service = self::settings(&service.text);
-        let Some(action) = action(&service, &service_name, &mut imported) else { continue };
-        let triggers = triggers(&settings, zone, &timer.name, &mut imported);
-        for trigger in triggers {
-            let is_persistent = last("Timer", "Persistent").is_some_and(|value| is_true(&value));
-            let mut task = json!({
-                "name": stem,
-                "trigger": trigger,
-                "action": action,
-                "timeout": self::last(&service, "Service", "TimeoutStartSec").unwrap_or(UNLIMITED.into()),
-                // systemd does not start a unit that is already running.
-                "overlap": "skip",
-                "misfire": { "policy": if is_persistent { "run_latest" } else { "skip" } },
-            });
-            put(&mut task, "description", json!(last("Unit", "Description")));
-            put(&mut task, "jitter", json!(last("Timer", "RandomizedDelaySec").map(|delay| length(&delay))));
-            imported.add(task);
-        }
-    }
-    imported
+    let mut conversion = Conversion::default();
+    Importer { files: UnitFiles::given(units), zone }.convert(&mut conversion);
+    conversion.into()
 }
 
-fn settings(text: &str) -> Settings {
-    let mut found = Settings::new();
-    let mut section = String::new();
-    // A trailing backslash continues the line.
-    for line in text.replace("\\\n", " ").lines().map(str::trim) {
-        if let Some(name) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-            section = name.to_owned();
-        } else if let Some((name, value)) = line.split_once('=').filter(|_| !line.starts_with(['#', ';'])) {
-            let values = found.entry((section.clone(), name.trim().to_owned())).or_default();
-            // An empty value resets the setting.
-            if value.trim().is_empty() { values.clear() } else { values.push(value.trim().to_owned()) }
-        }
-    }
-    found
+/// Converts the timers of a directory, or one timer file, with their services and drop-ins. `zone` applies to
+/// calendar events that name no time zone.
+///
+/// # Errors
+/// `path` cannot be read, or is neither a directory nor a timer. Problems with other files become notes.
+pub fn convert_systemd(path: &Path, zone: &str) -> io::Result<Conversion> {
+    let mut conversion = Conversion::default();
+    Importer { files: UnitFiles::open(path, &mut conversion)?, zone }.convert(&mut conversion);
+    Ok(conversion)
 }
 
-fn all<'a>(settings: &'a Settings, section: &str, name: &str) -> &'a [String] {
-    settings.get(&(section.to_owned(), name.to_owned())).map_or(&[], Vec::as_slice)
+struct Importer<'a> {
+    files: UnitFiles<'a>,
+    zone: &'a str,
 }
 
-fn last(settings: &Settings, section: &str, name: &str) -> Option<String> {
-    all(settings, section, name).last().cloned()
-}
-
-fn is_true(value: &str) -> bool {
-    matches!(value.to_ascii_lowercase().as_str(), "1" | "yes" | "true" | "on")
-}
-
-/// Converts a systemd time span to a task duration. A bare number means seconds.
-fn length(text: &str) -> String {
-    if text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return format!("{text}s");
-    }
-    text.replace("min", "m").replace("hr", "h").replace("sec", "s").split_whitespace().collect()
-}
-
-fn triggers(settings: &Settings, zone: &str, place: &str, imported: &mut Imported) -> Vec<Value> {
-    let mut found = Vec::new();
-    for event in all(settings, "Timer", "OnCalendar") {
-        match cron(event) {
-            Ok((expression, named)) => {
-                let zone = named.as_deref().unwrap_or(zone);
-                found.push(json!({ "type": "cron", "expression": expression, "timezone": zone }));
+impl Importer<'_> {
+    fn convert(&self, conversion: &mut Conversion) {
+        for name in &self.files.timers {
+            if let Some((at, target)) = self.files.alias_target(name) {
+                conversion
+                    .advise(&at, format!("it is an alias of {target}, which is imported under that name"));
+                continue;
             }
-            Err(why) => imported.note(place, why),
+            let result = if UnitName::of(name).is_template() {
+                self.template(name, conversion)
+            } else {
+                self.timer(name, conversion)
+            };
+            if let Err(Refusal { at, reason }) = result {
+                conversion.not_converted(&at, format!("{name} is not imported: {reason}"));
+            }
         }
-    }
-    for name in ["OnUnitActiveSec", "OnUnitInactiveSec"] {
-        found.extend(
-            last(settings, "Timer", name).map(|every| json!({ "type": "interval", "every": length(&every) })),
-        );
-    }
-    if found.is_empty() {
-        imported.note(place, "no supported trigger (OnBootSec and OnStartupSec are specific to one machine)");
-        return found;
-    }
-    for name in ["OnBootSec", "OnStartupSec", "OnActiveSec", "OnClockChange", "OnTimezoneChange"] {
-        if !all(settings, "Timer", name).is_empty() {
-            imported.note(place, format!("{name} is not imported, because it is specific to one machine"));
+        let without_user = conversion.tasks.iter().filter(|task| task.definition["action"]["user"].is_null());
+        if let Some(at) = without_user.map(|task| Location::file(&task.at.file)).next() {
+            let before = if self.files.manager == Manager::User { "their owner" } else { "root" };
+            let text = format!(
+                "services without `User=`, like this timer's, ran as {before}; their tasks run as the node's \
+                 default user unless you set `user`"
+            );
+            conversion.advise(&at, text);
         }
+        // Instances and timers that share a file would repeat its notes.
+        let mut seen = BTreeSet::new();
+        conversion.notes.retain(|note| seen.insert((note.at.clone(), note.text.clone())));
     }
-    found
+
+    fn instances<'a>(&'a self, template: &'a str) -> impl Iterator<Item = &'a String> {
+        self.files
+            .timers
+            .iter()
+            .filter(move |name| UnitName::of(name).template().as_deref() == Some(template))
+    }
+
+    /// A template is imported through its instances, or else through its default instance.
+    fn template(&self, name: &str, conversion: &mut Conversion) -> Result<(), Refusal> {
+        if self.instances(name).next().is_some() {
+            return Ok(());
+        }
+        let mut template = self.files.load(name, name, &self.files.origin(name), conversion)?;
+        let unit = UnitName::of(name);
+        let Some(default) = template.take_last("Install", "DefaultInstance") else {
+            let link = unit.with_instance("NAME");
+            let reason =
+                format!("it is a template without instances; add a link timers.target.wants/{link} for each");
+            return Err(Refusal { at: template.at, reason });
+        };
+        let instance = unit.with_instance(&default.value);
+        if !is_unit_name(&instance) {
+            return Err(default.refusal("it is not an instance name"));
+        }
+        self.timer(&instance, conversion)
+    }
+
+    fn timer(&self, name: &str, conversion: &mut Conversion) -> Result<(), Refusal> {
+        let manager = self.files.manager;
+        let of_timer = Specifiers { unit: UnitName::of(name), manager };
+        let mut timer = self.files.load(name, name, &self.files.origin(name), conversion)?;
+        let first_note = conversion.notes.len();
+        let schedules = timer::schedules(&mut timer, of_timer, self.zone, conversion);
+        if schedules.is_empty() {
+            return Err(Refusal { at: timer.at, reason: "it has no trigger that can be converted".into() });
+        }
+        let (service_name, named_at) = service_name(&mut timer, of_timer)?;
+        let of_service = Specifiers { unit: UnitName::of(&service_name), manager };
+        let mut service = self.files.load(&service_name, name, &named_at, conversion)?;
+        let mut guards = conditions::guards(&mut timer, of_timer, conversion);
+        for guard in conditions::guards(&mut service, of_service, conversion) {
+            if !guards.contains(&guard) {
+                guards.push(guard);
+            }
+        }
+        let converted = service::convert(&mut service, of_service, guards, conversion)?;
+        let description = description([(&mut timer, of_timer), (&mut service, of_service)], conversion);
+        let is_disabled = self.files.is_disabled(name);
+        if is_disabled {
+            conversion.advise(&timer.at, format!("{name} is not enabled, so its task is paused"));
+        }
+        let count = schedules.len();
+        for (number, schedule) in (1..).zip(schedules) {
+            if number == 2 {
+                let text = format!(
+                    "the triggers of {name} become {count} tasks; unlike the service, they can run at the same \
+                     time, and each runs when several are due together"
+                );
+                conversion.not_converted(&schedule.at, text);
+            }
+            let numbered =
+                |stem: &str| if number == 1 { stem.to_owned() } else { format!("{stem}-{number}") };
+            let mut definition = schedule.fields;
+            definition["name"] = json!(numbered(of_timer.unit.stem));
+            definition["action"] = converted.action.clone();
+            definition["timeout"] = json!(converted.timeout.to_string());
+            put(&mut definition, "description", json!(description));
+            put(&mut definition, "state", json!(is_disabled.then_some("paused")));
+            let former_name =
+                (number == 1 || schedule.was_supported).then(|| numbered(&self.former_stem(of_timer.unit)));
+            conversion.add(ConvertedTask { at: schedule.at, definition, former_name });
+        }
+        let timer_file = timer.at.file.clone();
+        timer.finish(conversion);
+        service.finish(conversion);
+        conversion.notes[first_note..].sort_by_key(|note| (note.at.file != timer_file, note.at.clone()));
+        Ok(())
+    }
+
+    /// Release 0.1.0 imported a template as one task, which its first instance replaces.
+    fn former_stem(&self, timer: UnitName<'_>) -> String {
+        let Some(template) = timer.template().filter(|template| self.files.timers.contains(template)) else {
+            return timer.stem.to_owned();
+        };
+        let is_first = self.instances(&template).next().is_none_or(|first| first == timer.full);
+        let stem = if is_first { UnitName::of(&template).stem } else { timer.stem };
+        stem.to_owned()
+    }
 }
 
-fn action(service: &Settings, place: &str, imported: &mut Imported) -> Option<Value> {
-    let commands = all(service, "Service", "ExecStart");
-    if commands.is_empty() {
-        imported.note(place, "the service has no ExecStart");
-        return None;
+/// Returns the service that a timer starts, and the place that names it.
+fn service_name(timer: &mut Settings, specifiers: Specifiers<'_>) -> Result<(String, Location), Refusal> {
+    let Some(setting) = timer.take_last("Timer", "Unit") else {
+        return Ok((format!("{}.service", specifiers.unit.stem), timer.at.clone()));
+    };
+    let name = specifiers.literal(&setting.value).map_err(|reason| setting.refusal(reason))?;
+    let unit = UnitName::of(&name);
+    if unit.kind != "service" || !is_unit_name(&name) {
+        return Err(setting.refusal("only a service can become a task"));
     }
-    // Strip the prefixes that change how systemd starts a program.
-    let commands: Vec<&str> =
-        commands.iter().map(|command| command.trim_start_matches(['-', '@', ':', '+', '!'])).collect();
-    let mut line = commands.join(" && ");
-    if let Some(directory) = last(service, "Service", "WorkingDirectory") {
-        line = format!("cd '{}' && {line}", directory.trim_start_matches('-'));
-    }
-    let mut variables = Map::new();
-    for setting in all(service, "Service", "Environment").iter().flat_map(|line| words(line)) {
-        if let Some((name, value)) = setting.split_once('=') {
-            variables.insert(name.to_owned(), json!(value));
-        }
-    }
-    for name in ["EnvironmentFile", "ExecStartPre", "ExecStartPost", "LoadCredential"] {
-        if !all(service, "Service", name).is_empty() {
-            imported.note(place, format!("{name} is not imported"));
-        }
-    }
-    let mut action = json!({ "type": "process", "shell": line });
-    put(&mut action, "env", variables.into());
-    put(&mut action, "user", json!(last(service, "Service", "User")));
-    Some(action)
+    // systemd completes a template with the timer's instance, or else with its name.
+    let instance = specifiers.unit.instance.unwrap_or(specifiers.unit.prefix);
+    Ok((if unit.is_template() { unit.with_instance(instance) } else { name }, setting.at))
 }
 
-/// Splits a line into words, honouring quotes.
-fn words(line: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut word = String::new();
-    let mut quote = None;
-    for char in line.chars() {
-        match (char, quote) {
-            ('"' | '\'', None) => quote = Some(char),
-            (char, Some(open)) if char == open => quote = None,
-            (char, None) if char.is_whitespace() => found.push(std::mem::take(&mut word)),
-            (char, _) => word.push(char),
-        }
-    }
-    found.push(word);
-    found.retain(|word| !word.is_empty());
-    found
+fn is_unit_name(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || br":-_.\@".contains(&byte))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn unit(name: &str, text: &str) -> Unit {
-        Unit { name: name.into(), text: text.into() }
+/// Joins the descriptions and documentation links of the units.
+fn description(
+    mut units: [(&mut Settings, Specifiers<'_>); 2],
+    conversion: &mut Conversion,
+) -> Option<String> {
+    let mut lines: Vec<String> = Vec::new();
+    let mut bytes = 0;
+    for key in ["Description", "Documentation"] {
+        for (unit, specifiers) in &mut units {
+            let settings = unit.take_list("Unit", key);
+            let overridden = if key == "Description" { settings.len().saturating_sub(1) } else { 0 };
+            for setting in &settings[overridden..] {
+                let line = specifiers.literal(&setting.value).unwrap_or_else(|_| setting.value.clone());
+                let line = line.replace(char::is_control, " ");
+                if bytes + line.len() > DESCRIPTION_BYTES_MAX {
+                    setting.not_converted("the description would be too long", conversion);
+                } else if !lines.contains(&line) {
+                    bytes += line.len() + 1;
+                    lines.push(line);
+                }
+            }
+        }
     }
-
-    #[test]
-    fn a_timer_and_its_service_become_a_task() {
-        let timer = "[Unit]\nDescription=Nightly\n[Timer]\nOnCalendar=*-*-* 02:00\nPersistent=true\nRandomizedDelaySec=5min\n";
-        let service = "[Service]\nType=oneshot\nUser=backup\nEnvironment=A=1 \"B=2 3\"\nExecStart=-/usr/bin/backup \\\n --all\n";
-        let found = systemd(&[unit("backup.timer", timer), unit("backup.service", service)], "Europe/Berlin");
-        assert_eq!(found.notes, Vec::<String>::new());
-        let expected = json!({
-            "name": "backup", "description": "Nightly",
-            "trigger": { "type": "cron", "expression": "0 0 2 * * *", "timezone": "Europe/Berlin" },
-            "action": { "type": "process", "shell": "/usr/bin/backup   --all", "env": { "A": "1", "B": "2 3" }, "user": "backup" },
-            "timeout": "7d", "overlap": "skip", "misfire": { "policy": "run_latest" }, "jitter": "5m",
-        });
-        assert_eq!(found.tasks, [expected]);
-    }
-
-    #[test]
-    fn an_unsupported_timer_is_reported() {
-        let timers = [
-            unit("a.timer", "[Timer]\nOnCalendar=daily\n"),
-            unit("b.timer", "[Timer]\nOnBootSec=5min\n"),
-            unit("b.service", "[Service]\nExecStart=/bin/true\n"),
-            unit("c.timer", "[Timer]\nOnUnitActiveSec=90\nUnit=b.service\n"),
-        ];
-        let found = systemd(&timers, "UTC");
-        assert!(found.notes[0].starts_with("a.timer: a.service, which it starts"), "{:?}", found.notes);
-        assert!(found.notes[1].starts_with("b.timer: no supported trigger"), "{:?}", found.notes);
-        assert_eq!(found.tasks[0]["trigger"], json!({ "type": "interval", "every": "90s" }));
-    }
-
-    #[test]
-    fn a_boot_trigger_beside_a_calendar_is_reported() {
-        let timer = unit("a.timer", "[Timer]\nOnCalendar=daily\nOnBootSec=5min\n");
-        let found = systemd(&[timer, unit("a.service", "[Service]\nExecStart=/bin/true\n")], "UTC");
-        assert_eq!((found.tasks.len(), found.notes.len()), (1, 1));
-        assert!(found.notes[0].starts_with("a.timer: OnBootSec is not imported"), "{:?}", found.notes);
-    }
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
