@@ -24,6 +24,8 @@ use super::zone::Zone;
 const PINGS: &str = escapement_domain::monitor::QUEUE;
 /// Default time within which a monitored job must report its start.
 const GRACE: &str = "10m";
+/// The triggers that have a time zone.
+const ZONED: [&str; 2] = ["cron", "rrule"];
 
 /// The trigger, the action and the most common other settings.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
@@ -31,6 +33,12 @@ pub(super) struct DefinitionOptions {
     /// Run on this cron schedule
     #[arg(long, value_name = "EXPRESSION", group = "trigger", help_heading = "When it runs")]
     cron: Option<String>,
+    /// Run on this recurrence rule (RFC 5545), such as 'FREQ=WEEKLY;INTERVAL=2;BYDAY=FR'
+    #[arg(long, value_name = "RULE", group = "trigger", help_heading = "When it runs")]
+    rrule: Option<String>,
+    /// Local time at which --rrule starts, such as 2027-01-01T09:00; required unless the rule has a DTSTART
+    #[arg(long, value_name = "TIME", help_heading = "When it runs")]
+    start: Option<String>,
     /// Run at this interval, such as 30s or 1h
     #[arg(long, value_name = "DURATION", group = "trigger", help_heading = "When it runs")]
     every: Option<String>,
@@ -46,7 +54,7 @@ pub(super) struct DefinitionOptions {
     /// Run when an event with this name is published
     #[arg(long, value_name = "NAME", group = "trigger", help_heading = "When it runs")]
     on_event: Option<String>,
-    /// IANA time zone of --cron (UTC by default) or --at (the local zone by default)
+    /// IANA time zone of --cron and --rrule (UTC by default) or --at (the local zone by default)
     #[arg(long, value_name = "ZONE", help_heading = "When it runs")]
     timezone: Option<String>,
     /// Call this URL
@@ -232,23 +240,46 @@ impl DefinitionOptions {
             Some(json!({ "type": kind, field: value }))
         };
         let given = of(&self.cron, "cron", "expression")
+            .or_else(|| of(&self.rrule, "rrule", "rule"))
             .or_else(|| of(&self.every, "interval", "every"))
             .or_else(|| of(&at, "once", "at"))
             .or_else(|| of(&self.on_event, "event", "name"))
             .or_else(|| (!after.is_empty()).then(|| json!({ "type": "after", "tasks": after })));
+        self.prepare_zoned_trigger(task);
         given.iter().for_each(|trigger| task.merge("trigger", trigger));
         let zone = self.timezone.as_ref().filter(|_| at.is_none());
-        for (value, kind, field, misplaced) in [
-            (zone, "cron", "timezone", "--timezone requires --cron or --at"),
-            (self.condition.as_ref(), "after", "condition", "--condition requires --after"),
+        for (value, kinds, field, misplaced) in [
+            (zone, &ZONED[..], "timezone", "--timezone requires --cron, --rrule or --at"),
+            (self.start.as_ref(), &["rrule"][..], "start", "--start requires --rrule"),
+            (self.condition.as_ref(), &["after"][..], "condition", "--condition requires --after"),
         ] {
             let Some(value) = value else { continue };
-            if task.kind("trigger").as_deref() != Some(kind) {
+            if !task.kind("trigger").is_some_and(|kind| kinds.contains(&kind.as_str())) {
                 return Err(Failure::Usage(misplaced.into()));
             }
             task.within("trigger", |trigger| trigger.set(field, value));
         }
         Ok(())
+    }
+
+    /// Keeps the zone and the `dst` policy when a cron expression and a rule replace each other, and removes
+    /// the fields that a new rule's `DTSTART` supersedes.
+    fn prepare_zoned_trigger(&self, task: &mut Fields) {
+        let (kind, rule) = match (&self.cron, &self.rrule) {
+            (Some(_), _) => ("cron", String::new()),
+            (None, Some(rule)) => ("rrule", rule.to_ascii_uppercase()),
+            (None, None) => return,
+        };
+        let Some(before) = task.kind("trigger").filter(|kind| ZONED.contains(&kind.as_str())) else { return };
+        let start = rule.split_whitespace().find(|word| word.starts_with("DTSTART"));
+        task.within("trigger", |trigger| {
+            trigger.0.retain(|name, _| match name.as_str() {
+                "timezone" => !start.is_some_and(|start| start.contains("TZID=") || start.ends_with('Z')),
+                "start" if start.is_some() => false,
+                other => other == "dst" || before == kind,
+            });
+            trigger.set("type", &kind);
+        });
     }
 
     /// Converts `--at` to the API's format.
@@ -442,6 +473,21 @@ mod tests {
         let after = json!({ "type": "after", "tasks": ["a"], "condition": "any_failed" });
         check("trigger", &after, &["--after", "b"], "tasks", json!(["b"]));
         check("trigger", &after, &["--condition", "all_done"], "condition", json!("all_done"));
+    }
+
+    #[test]
+    fn a_rule_keeps_the_zone_and_the_start_unless_it_has_its_own() {
+        let rule = json!({ "type": "rrule", "rule": "a", "start": "s", "timezone": "Asia/Tokyo" });
+        check("trigger", &rule, &["--rrule", "b"], "rule", json!("b"));
+        check("trigger", &rule, &["--start", "t"], "start", json!("t"));
+        check("trigger", &rule, &["--timezone", "UTC"], "timezone", json!("UTC"));
+        let pasted = "DTSTART;TZID=Europe/Paris:20270101T090000\nRRULE:FREQ=DAILY";
+        let found = changed("trigger", &rule, &["--rrule", pasted]).expect("accepted");
+        assert_eq!(found, json!({ "type": "rrule", "rule": pasted }));
+        let cron = changed("trigger", &rule, &["--cron", "c"]).expect("accepted");
+        assert_eq!(cron, json!({ "type": "cron", "expression": "c", "timezone": "Asia/Tokyo" }));
+        assert_eq!(changed("trigger", &cron, &["--rrule", "a", "--start", "s"]).expect("accepted"), rule);
+        assert!(matches!(changed("trigger", &cron, &["--start", "s"]), Err(Failure::Usage(_))));
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! `schedule`: previews and checks cron expressions offline, and forecasts a cluster's load.
+//! `schedule`: previews and checks cron expressions and rules offline, and forecasts a cluster's load.
 //!
 //! Does not contain: schedule evaluation and DST rules, which are in the domain crate.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{
     DisplayedInstant, LocalClock, Schedule, ScheduleError, describe, looks_like_quartz,
@@ -28,8 +29,11 @@ const PREVIEW_EXAMPLES: &str = "Examples:
   escapement schedule preview --cron '30 2 * * *' --timezone Europe/Berlin --from 2026-03-27T00:00:00Z --gap skip
   escapement schedule preview --cron 'CRON_TZ=Asia/Tokyo @daily' --count 3 --output json
   escapement schedule preview --quartz --cron '0 0 12 ? * 2-6 2026-2030'     at noon from Monday to Friday
+  escapement schedule preview --rrule 'FREQ=WEEKLY;INTERVAL=2;BYDAY=FR' --start 2027-01-01T09:00 --timezone Europe/Berlin
 
-Five fields as in crontab, six with leading seconds, or @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually, @every 10m, @at 2026-03-01T02:00:00Z. A CRON_TZ= or TZ= prefix sets the time zone. When day of month and day of week are both restricted, either one matches. At daylight saving changes, jobs at fixed times run once, and jobs with * in minute or hour follow the clock, as with Debian's cron. --gap and --fold override this, like a task's `dst`.";
+Five fields as in crontab, six with leading seconds, or @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually, @every 10m, @at 2026-03-01T02:00:00Z. A CRON_TZ= or TZ= prefix sets the time zone. When day of month and day of week are both restricted, either one matches. At daylight saving changes, jobs at fixed times run once, and jobs with * in minute or hour follow the clock, as with Debian's cron. --gap and --fold override this, like a task's `dst`.
+
+--rrule takes an RFC 5545 rule with FREQ and any of INTERVAL, COUNT, UNTIL, BYSECOND, BYMINUTE, BYHOUR, BYDAY, BYMONTHDAY, BYYEARDAY, BYWEEKNO, BYMONTH, BYSETPOS and WKST, or the iCalendar lines DTSTART, RRULE, RDATE and EXDATE.";
 
 const CHECK_EXAMPLES: &str = "\
 Examples:
@@ -37,15 +41,16 @@ Examples:
 
 Each line is an object: {\"expr\": \"0 2 * * *\", \"tz\": \"Europe/Berlin\", \"from\": \"2026-03-28T00:00:00Z\", \
 \"next\": [\"2026-03-28T01:00:00Z\", …]}. `next` holds the instants after `from`; none means that it never fires again. \
+A recurrence rule has `rrule` and `start` instead of `expr`. \
 Prints each line that differs, prints `N passed, N failed`, and exits with status 1 if any failed.";
 
 /// Commands on schedules.
 #[derive(Debug, Subcommand)]
 pub(super) enum ScheduleCommand {
-    /// Show when a cron expression fires
+    /// Show when a cron expression or a recurrence rule fires
     #[command(after_long_help = PREVIEW_EXAMPLES)]
     Preview(PreviewOptions),
-    /// Check cron expressions against their expected fire times
+    /// Check cron expressions and recurrence rules against their expected fire times
     #[command(after_long_help = CHECK_EXAMPLES)]
     Check {
         /// Test vectors, one JSON object per line
@@ -60,9 +65,15 @@ pub(super) enum ScheduleCommand {
 #[derive(Debug, Args)]
 pub(super) struct PreviewOptions {
     /// The cron expression
-    #[arg(long, value_name = "EXPRESSION")]
-    cron: String,
-    /// The expression's IANA time zone
+    #[arg(long, value_name = "EXPRESSION", required_unless_present = "rrule")]
+    cron: Option<String>,
+    /// A recurrence rule (RFC 5545) instead of a cron expression
+    #[arg(long, value_name = "RULE", conflicts_with_all = ["cron", "quartz"])]
+    rrule: Option<String>,
+    /// Local time at which --rrule starts, such as 2027-01-01T09:00; required unless the rule has a DTSTART
+    #[arg(long, value_name = "TIME", conflicts_with = "cron")]
+    start: Option<String>,
+    /// The IANA time zone of the expression or rule
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     timezone: String,
     /// Show fires after this time [default: now]
@@ -111,28 +122,13 @@ impl ScheduleCommand {
     }
 }
 
-/// Compiles a cron expression as for a task created at `from`. `H` is derived from the nil task id.
-pub(super) fn compile(
-    expression: &str,
-    syntax: Syntax,
-    timezone: &str,
-    dst: Dst,
-    from: Timestamp,
-) -> Result<(Trigger, Schedule), ScheduleError> {
-    let expression = expression.to_owned();
-    let timezone = timezone.to_owned();
-    let trigger = Trigger::Cron { expression, timezone, dst, syntax };
-    let schedule = Schedule::compile(&trigger, TaskId(0), from)?;
-    Ok((trigger, schedule))
-}
-
 impl PreviewOptions {
     fn run(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let from = self.from.unwrap_or_else(system::now);
-        let syntax = if self.quartz { Syntax::Quartz } else { Syntax::Crontab };
-        let (trigger, schedule) = compile(&self.cron, syntax, &self.timezone, self.dst(), from)
-            .map_err(|error| self.refused(&error))?;
-        if let Some(warning) = looks_like_quartz(&self.cron).filter(|_| !self.quartz) {
+        let trigger = self.trigger();
+        // As for a task created at `from`. `H` is derived from the nil task id.
+        let schedule = Schedule::compile(&trigger, TaskId(0), from).map_err(|error| self.refused(&error))?;
+        if let Some(warning) = self.cron.as_deref().and_then(looks_like_quartz).filter(|_| !self.quartz) {
             note(&format!("warning: {warning} (--quartz)"));
         }
         let count = usize::try_from(self.count).unwrap_or(usize::MAX);
@@ -156,6 +152,16 @@ impl PreviewOptions {
         }
     }
 
+    fn trigger(&self) -> Trigger {
+        let timezone = self.timezone.clone();
+        let dst = self.dst();
+        if let Some(rule) = self.rrule.clone() {
+            return Trigger::Rrule { rule, start: self.start.clone(), timezone, dst, since: Since };
+        }
+        let syntax = if self.quartz { Syntax::Quartz } else { Syntax::Crontab };
+        Trigger::Cron { expression: self.cron.clone().unwrap_or_default(), timezone, dst, syntax }
+    }
+
     fn dst(&self) -> Dst {
         let gap = match self.gap {
             Gap::Cron => trigger::Gap::Cron,
@@ -173,13 +179,19 @@ impl PreviewOptions {
 
     /// Points at each error's position in the expression.
     fn refused(&self, error: &ScheduleError) -> Failure {
-        let mut message = "invalid expression".to_owned();
+        let mut message = if self.rrule.is_some() { "invalid rule" } else { "invalid expression" }.to_owned();
+        let cron = self.cron.as_deref().unwrap_or_default();
         for invalid in &error.faults {
-            let option = if invalid.pointer == "/timezone" { "--timezone" } else { "--cron" };
+            let option = match invalid.pointer {
+                "/timezone" => "--timezone",
+                "/rule" => "--rrule",
+                "/start" => "--start",
+                _ => "--cron",
+            };
             message.push_str(&format!("\n  {option}: {}", invalid.detail));
-            if let Some(column) = invalid.column.filter(|_| !self.cron.contains('\n')) {
+            if let Some(column) = invalid.column.filter(|_| !cron.contains('\n')) {
                 let indent = usize::try_from(column).unwrap_or(1).saturating_sub(1);
-                message.push_str(&format!("\n    {}\n    {}^", self.cron, " ".repeat(indent)));
+                message.push_str(&format!("\n    {cron}\n    {}^", " ".repeat(indent)));
             }
         }
         Failure::stopped(message).advise("`escapement help schedule preview` describes the syntax")
@@ -209,12 +221,15 @@ mod tests {
 
     fn preview(cron: &str, timezone: &str, from: &str, output: Output) -> Result<String, Failure> {
         let from = Some(Timestamp::parse(from).expect("an instant"));
-        let cron = cron.into();
+        let cron = Some(cron.into());
         let timezone = timezone.into();
         let gap = Gap::Cron;
         let fold = Fold::Cron;
         let quartz = false;
-        run(&PreviewOptions { cron, timezone, from, quartz, count: 3, gap, fold }, output)
+        run(
+            &PreviewOptions { cron, rrule: None, start: None, timezone, from, quartz, count: 3, gap, fold },
+            output,
+        )
     }
 
     fn run(options: &PreviewOptions, output: Output) -> Result<String, Failure> {
@@ -259,10 +274,22 @@ UTC                       LOCAL (Europe/Berlin)          DAY
     /// The first fires after `from` in Berlin under a choice of gap and fold.
     fn chosen(gap: Gap, fold: Fold, from: &str) -> Vec<String> {
         let from = Some(Timestamp::parse(from).expect("an instant"));
-        let cron = "30 2 * * *".into();
+        let cron = Some("30 2 * * *".into());
         let timezone = "Europe/Berlin".into();
-        let found =
-            run(&PreviewOptions { cron, timezone, from, quartz: false, count: 2, gap, fold }, Output::Json);
+        let found = run(
+            &PreviewOptions {
+                cron,
+                rrule: None,
+                start: None,
+                timezone,
+                from,
+                quartz: false,
+                count: 2,
+                gap,
+                fold,
+            },
+            Output::Json,
+        );
         let found: serde_json::Value = serde_json::from_str(&found.expect("previewed")).expect("JSON");
         let fires = found["fires"].as_array().expect("a list").iter();
         fires.map(|fire| fire.as_str().expect("a text")[5..16].to_owned()).collect()

@@ -102,6 +102,11 @@ pub(super) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
 fn trigger(trigger: &TriggerFields, names: &Names) -> String {
     match trigger.kind.as_str() {
         "cron" => format!("cron {} {}", trigger.expression, trigger.timezone).trim_end().to_owned(),
+        "rrule" => {
+            let rule = trigger.rule.split_whitespace().collect::<Vec<_>>().join(" ");
+            let start = trigger.start.as_ref().map(|start| format!(" from {start}")).unwrap_or_default();
+            format!("rrule {rule}{start} {}", trigger.timezone)
+        }
         "interval" => format!("every {}", trigger.every),
         "once" => format!("once at {}", trigger.at),
         "event" => format!("event {}", trigger.name),

@@ -1,4 +1,4 @@
-//! `schedule check`: checks cron expressions against expected fire times, one JSON object per line.
+//! `schedule check`: checks cron expressions and rules against expected fire times, one JSON object per line.
 //!
 //! Invariant: every non-blank line counts once, as passed or failed. An unparsable line fails.
 
@@ -6,21 +6,25 @@ use std::fs;
 use std::io::BufRead;
 use std::path::Path;
 
-use escapement_domain::task::trigger::{Dst, Syntax};
+use escapement_domain::codec::Since;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::schedule::Schedule;
+use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
 use escapement_domain::timestamp::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::connection::Output;
 use super::failure::Failure;
-use super::schedule::compile;
 use super::screen::Screen;
 use super::table::visible;
 
 /// One test vector. Unknown fields are ignored.
 #[derive(Debug, Deserialize)]
 struct Vector {
-    expr: String,
+    expr: Option<String>,
+    rrule: Option<String>,
+    start: Option<String>,
     tz: Option<String>,
     from: String,
     next: Vec<String>,
@@ -100,14 +104,15 @@ fn check_line(line: &str) -> Result<(), String> {
         .map_err(|error| format!("not a line of a check: {error}{}", hint(line)))?;
     let from = Timestamp::parse(&vector.from)?;
     let expected = vector.next.iter().map(|next| Timestamp::parse(next)).collect::<Result<Vec<_>, _>>()?;
-    let schedule = match compile(
-        &vector.expr,
-        Syntax::Crontab,
-        vector.tz.as_deref().unwrap_or("UTC"),
-        Dst::default(),
-        from,
-    ) {
-        Ok((_, schedule)) => schedule,
+    let timezone = vector.tz.unwrap_or_else(|| "UTC".into());
+    let dst = Dst::default();
+    let trigger = match (vector.expr, vector.rrule) {
+        (Some(expression), _) => Trigger::Cron { expression, timezone, dst, syntax: Syntax::Crontab },
+        (None, Some(rule)) => Trigger::Rrule { rule, start: vector.start, timezone, dst, since: Since },
+        (None, None) => return Err("not a line of a check: missing field `expr` or `rrule`".into()),
+    };
+    let schedule = match Schedule::compile(&trigger, TaskId(0), from) {
+        Ok(schedule) => schedule,
         // An expression that never fires is rejected, which matches an empty list.
         Err(_) if expected.is_empty() => return Ok(()),
         Err(error) => return Err(format!("refused: {error}")),

@@ -60,12 +60,16 @@ pub struct TaskFields {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct TriggerFields {
-    /// `cron`, `interval`, `once`, `event`, `after` or `manual`.
+    /// `cron`, `rrule`, `interval`, `once`, `event`, `after` or `manual`.
     #[serde(rename = "type")]
     pub kind: String,
     /// The cron expression.
     pub expression: String,
-    /// The cron expression's time zone.
+    /// The recurrence rule.
+    pub rule: String,
+    /// The start of the recurrence rule, unless the rule contains it.
+    pub start: Option<String>,
+    /// The time zone of the cron expression or the recurrence rule.
     pub timezone: String,
     /// The interval.
     pub every: String,

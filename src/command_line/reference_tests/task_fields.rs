@@ -22,6 +22,7 @@ struct Section<'a> {
 fn minimal(name: &str) -> Value {
     match name {
         "cron" => json!({ "type": name, "expression": "@daily" }),
+        "rrule" => json!({ "type": name, "rule": "DTSTART:20270101 RRULE:FREQ=DAILY" }),
         "interval" => json!({ "type": name, "every": "1h" }),
         "once" => json!({ "type": name, "at": "2100-01-01T00:00:00Z" }),
         "event" => json!({ "type": name, "name": "built" }),

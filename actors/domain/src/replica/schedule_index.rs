@@ -12,7 +12,7 @@ use crate::schedule::{Recurrence, Schedule};
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
-/// Maximum number of distinct cron schedules. Tasks with further ones match every range.
+/// Maximum number of distinct cron schedules and recurrence rules. Tasks with further ones match every range.
 const CRONS_MAX: usize = 65_536;
 
 /// When a task's trigger is due.
@@ -89,9 +89,9 @@ impl Crons {
             Recurrence::Every(period) => {
                 Entry::Every { period_ms: period.0.try_into().ok()?, phase_ms: first()?.0.try_into().ok()? }
             }
-            cron @ Recurrence::Cron(_) => {
+            cron @ (Recurrence::Cron(_) | Recurrence::Rule(..)) => {
                 if !self.numbers.contains_key(&cron) && self.schedules.len() < CRONS_MAX {
-                    self.numbers.insert(cron, self.schedules.len().try_into().ok()?);
+                    self.numbers.insert(cron.clone(), self.schedules.len().try_into().ok()?);
                     self.schedules.push(schedule);
                 }
                 Entry::Cron { number: *self.numbers.get(&cron)? }

@@ -6,8 +6,8 @@ use chrono::{DateTime, Datelike as _, FixedOffset, SecondsFormat};
 use chrono_tz::Tz;
 
 use super::civil::DAY_SECONDS;
-use super::expression;
 use super::zone::Zone;
+use super::{expression, rrule};
 use crate::task::trigger::Trigger;
 use crate::timestamp::{Span, Timestamp};
 
@@ -27,6 +27,9 @@ impl LocalClock {
     /// for a trigger without local time.
     #[must_use]
     pub fn of(trigger: &Trigger) -> Self {
+        if let Trigger::Rrule { rule, start, timezone, .. } = trigger {
+            return Self(rrule::zone_of(rule, start.as_deref(), timezone).unwrap_or(Tz::UTC));
+        }
         let Trigger::Cron { expression, timezone, syntax, .. } = trigger else { return Self(Tz::UTC) };
         let prefix = expression::parse(expression, *syntax, &|_, _| 0).ok().and_then(|parsed| parsed.zone);
         Self(prefix.or_else(|| timezone.parse().ok()).unwrap_or(Tz::UTC))

@@ -7,15 +7,16 @@
 
 use super::expression::{self, Body, Fields};
 use super::field::{Field, HOUR, MINUTE, MONTH, SECOND, Spec};
+use super::rrule::describe_rule;
 use super::timezone;
 use crate::task::trigger::{AfterCondition, Syntax, Trigger};
 use crate::timestamp::{Span, Timestamp};
 
 /// Up to this many times of day are written out.
-const TIMES_MAX: usize = 6;
-const WEEKDAYS: [&str; 8] =
+pub(super) const TIMES_MAX: usize = 6;
+pub(super) const WEEKDAYS: [&str; 8] =
     ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
-const MONTHS: [&str; 12] = [
+pub(super) const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -29,7 +30,7 @@ const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-const ORDINALS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
+pub(super) const ORDINALS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
 
 /// Describes when a trigger fires, such as `at 02:00 from Monday to Friday, Berlin time`.
 ///
@@ -38,6 +39,7 @@ const ORDINALS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
 pub fn describe(trigger: &Trigger) -> String {
     match trigger {
         Trigger::Cron { expression, timezone, syntax, .. } => describe_cron(expression, *syntax, timezone),
+        Trigger::Rrule { rule, start, timezone, .. } => describe_rule(rule, start.as_deref(), timezone),
         Trigger::Interval { every, anchor: None } => describe_interval(*every),
         Trigger::Interval { every, anchor: Some(anchor) } => {
             format!("{}, counted from {anchor}", describe_interval(*every))
@@ -305,7 +307,7 @@ fn contiguous(values: &[u32]) -> Option<(u32, u32)> {
     (values.len() > 2 && (last - first) as usize == values.len() - 1).then_some((first, last))
 }
 
-fn joined<T: ToString>(items: &[T]) -> String {
+pub(super) fn joined<T: ToString>(items: &[T]) -> String {
     let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
     match texts.as_slice() {
         [] => String::new(),

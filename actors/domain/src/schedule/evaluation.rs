@@ -59,18 +59,39 @@ impl ClockRules {
 /// a row hold all of them, unless a leap day among them is skipped.
 const EVERY_KIND_OF_YEAR: i64 = 60;
 
-/// Returns the first second after `after` at which `cron` is due in `zone`; `None` if there is none before
+/// A set of local times, in seconds since 1970.
+pub(super) trait LocalTimes {
+    /// The first one at or after `local`.
+    fn at_or_after(&self, local: i64) -> Option<i64>;
+
+    /// The instant at which a search from `from` that has found nothing can stop.
+    fn search_end(&self, _from: i64) -> i64 {
+        i64::MAX
+    }
+}
+
+impl LocalTimes for Cron {
+    fn at_or_after(&self, local: i64) -> Option<i64> {
+        Self::at_or_after(self, local)
+    }
+
+    /// Once a zone's rules are stable, years of the same kind are identical, so a time that matches in none
+    /// of them never matches.
+    fn search_end(&self, from: i64) -> i64 {
+        from.max(SETTLED).saturating_add(EVERY_KIND_OF_YEAR * 366 * DAY_SECONDS)
+    }
+}
+
+/// Returns the first second after `after` at which one of `times` is due in `zone`; `None` if there is none before
 /// the year 10000.
-pub(super) fn next_after(cron: &Cron, zone: &Zone, rules: ClockRules, after: i64) -> Option<i64> {
+pub(super) fn next_after(times: &impl LocalTimes, zone: &Zone, rules: ClockRules, after: i64) -> Option<i64> {
     const HORIZON: i64 = Timestamp::MAX.0 / 1_000;
     let mut cursor = after.saturating_add(1).max(0);
-    // Once a zone's rules are stable, years of the same kind are identical, so a time that matches in none of
-    // them never matches.
-    let search_end = cursor.max(SETTLED).saturating_add(EVERY_KIND_OF_YEAR * 366 * DAY_SECONDS);
+    let search_end = times.search_end(cursor);
     while cursor <= HORIZON.min(search_end) {
         let segment = zone.segment(cursor);
-        let upcoming = cron.at_or_after(cursor + segment.offset);
-        let found = first_in(cron, &segment, rules, cursor, upcoming);
+        let upcoming = times.at_or_after(cursor + segment.offset);
+        let found = first_in(times, &segment, rules, cursor, upcoming);
         if let Some(found) = found {
             return (found <= HORIZON).then_some(found);
         }
@@ -82,17 +103,17 @@ pub(super) fn next_after(cron: &Cron, zone: &Zone, rules: ClockRules, after: i64
 /// Returns the first occurrence at or after `cursor` that `segment` holds. `upcoming` is the first local time
 /// at or after the cursor's, gaps and folds aside.
 fn first_in(
-    cron: &Cron,
+    times: &impl LocalTimes,
     segment: &Segment,
     rules: ClockRules,
     cursor: i64,
     upcoming: Option<i64>,
 ) -> Option<i64> {
     let offset = segment.offset;
-    let regular = first_regular(cron, segment, rules.fold, cursor, upcoming);
+    let regular = first_regular(times, segment, rules.fold, cursor, upcoming);
     let moved = match rules.gap {
-        GapRule::Collapse if segment.offset_before < offset => collapsed(cron, segment, cursor),
-        GapRule::Shift if segment.offset_before < offset => shifted(cron, segment, cursor),
+        GapRule::Collapse if segment.offset_before < offset => collapsed(times, segment, cursor),
+        GapRule::Shift if segment.offset_before < offset => shifted(times, segment, cursor),
         _ => None,
     };
     match (regular, moved) {
@@ -102,7 +123,7 @@ fn first_in(
 }
 
 fn first_regular(
-    cron: &Cron,
+    times: &impl LocalTimes,
     segment: &Segment,
     fold: FoldRule,
     cursor: i64,
@@ -116,7 +137,7 @@ fn first_regular(
             // The fold behind this segment ends where its first pass did.
             let fresh = segment.start + segment.offset_before;
             if from < fresh && local < fresh {
-                local = cron.at_or_after(fresh)?;
+                local = times.at_or_after(fresh)?;
             }
         }
         FoldRule::Second => until = until.min(segment.end + segment.offset_after),
@@ -125,23 +146,23 @@ fn first_regular(
     (local < until).then(|| local - segment.offset)
 }
 
-fn collapsed(cron: &Cron, segment: &Segment, cursor: i64) -> Option<i64> {
+fn collapsed(times: &impl LocalTimes, segment: &Segment, cursor: i64) -> Option<i64> {
     let resumed = segment.start + segment.offset;
     let minute = resumed + (-resumed).rem_euclid(60) - segment.offset;
     if minute < cursor {
         return None;
     }
-    let missing = cron.at_or_after(segment.start + segment.offset_before)?;
+    let missing = times.at_or_after(segment.start + segment.offset_before)?;
     (missing < resumed).then_some(minute)
 }
 
-fn shifted(cron: &Cron, segment: &Segment, cursor: i64) -> Option<i64> {
+fn shifted(times: &impl LocalTimes, segment: &Segment, cursor: i64) -> Option<i64> {
     let resumed = segment.start + segment.offset;
     let missing_from = cursor.max(segment.start) + segment.offset_before;
     if missing_from >= resumed {
         return None;
     }
-    let missing = cron.at_or_after(missing_from)?;
+    let missing = times.at_or_after(missing_from)?;
     (missing < resumed).then_some(missing - segment.offset_before)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A [`Schedule`] returns the first instant strictly after a given one. Only the proposer evaluates it, never
 //! a replica while applying: time zone data may differ between nodes, so the result is stored in the log.
-//! Evaluation goes from local fields (`cron`) through the zone's gaps and folds (`evaluation`) to UTC. Clock
+//! Evaluation goes from local fields (`cron`, `rrule`) through the zone's gaps and folds (`evaluation`) to UTC. Clock
 //! changes follow Debian's cron: a job is *wildcard* if its minute or hour begins with `*`, otherwise
 //! *fixed*.
 //!
@@ -30,12 +30,15 @@ mod field;
 mod posix;
 mod quartz;
 mod recurrence;
+mod rrule;
 mod special;
 mod spread;
 mod timezone;
 mod tzif;
 mod zone;
 mod zone_data;
+
+use std::sync::Arc;
 
 use chrono_tz::Tz;
 
@@ -44,6 +47,7 @@ pub use self::description::describe;
 pub use self::error::{ScheduleError, ScheduleFieldError};
 pub use self::expression::EXPRESSION_BYTES_MAX;
 pub use self::quartz::looks_like_quartz;
+pub use self::rrule::RULE_BYTES_MAX;
 pub use self::spread::jitter_of;
 pub use self::zone_data::{ZoneData, ZoneDataError, adopt, zone_data_source, zone_data_version};
 
@@ -53,6 +57,7 @@ pub(crate) use self::recurrence::Recurrence;
 use self::cron::Cron;
 use self::evaluation::ClockRules;
 use self::expression::Body;
+use self::rrule::RecurrenceSet;
 use self::zone::Zone;
 use crate::identifier::TaskId;
 use crate::task::trigger::{Dst, Syntax, Trigger};
@@ -63,19 +68,20 @@ pub use crate::released::in_schedule::*;
 /// The maximum number of cron instants that one call of [`Schedule::overdue`] counts.
 pub const OVERDUE_STEPS_MAX: u64 = 10_000;
 
-/// A trigger, compiled: about a hundred bytes, cheap to copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A trigger, compiled: about a hundred bytes, cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule(Plan);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Plan {
     Never,
     Once(Timestamp),
     Interval { every: Span, anchor: Timestamp },
     Cron { cron: Cron, tz: Tz, rules: ClockRules },
+    Rule { set: Arc<RecurrenceSet>, tz: Tz },
 }
 
-const _: () = assert!(size_of::<Schedule>() <= 104, "cheap to copy");
+const _: () = assert!(size_of::<Schedule>() <= 104, "cheap to clone");
 
 /// A count of overdue instants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +104,7 @@ impl Schedule {
     /// default. Two different zones are rejected.
     ///
     /// # Errors
-    /// [`ScheduleError`] with every error: an expression that is invalid or can never fire, an unknown zone,
+    /// [`ScheduleError`] with every error: an expression or rule that is invalid or can never fire, an unknown zone,
     /// an interval of zero length, or an instant outside [`Timestamp::MIN`]..=[`Timestamp::MAX`].
     ///
     /// # Examples
@@ -124,6 +130,10 @@ impl Schedule {
         match trigger {
             Trigger::Cron { expression, timezone, dst, syntax } => {
                 compile_cron(expression, *syntax, timezone, *dst, task, created_at)
+            }
+            Trigger::Rrule { rule, start, timezone, dst, .. } => {
+                let (set, tz) = RecurrenceSet::compile(rule, start.as_deref(), timezone, *dst)?;
+                Ok(Self(Plan::Rule { set: Arc::new(set), tz }))
             }
             Trigger::Interval { every: Span(0), .. } => {
                 let detail = "an interval must be greater than zero, such as `10m`";
@@ -166,6 +176,10 @@ impl Schedule {
                 let next = evaluation::next_after(cron, Zone::of(*tz), *rules, second)?;
                 Some(Timestamp(next * 1_000))
             }
+            Plan::Rule { set, tz } => {
+                let next = set.next_after(Zone::of(*tz), after.0.div_euclid(1_000))?;
+                Some(Timestamp(next * 1_000))
+            }
         }
     }
 
@@ -173,8 +187,12 @@ impl Schedule {
     /// table of the zone.
     #[must_use]
     pub fn next_after_in(&self, data: &ZoneData, after: Timestamp) -> Option<Timestamp> {
-        let Plan::Cron { cron, tz, rules } = &self.0 else { return self.next_after(after) };
-        let next = evaluation::next_after(cron, &data.table(*tz), *rules, after.0.div_euclid(1_000))?;
+        let second = after.0.div_euclid(1_000);
+        let next = match &self.0 {
+            Plan::Cron { cron, tz, rules } => evaluation::next_after(cron, &data.table(*tz), *rules, second)?,
+            Plan::Rule { set, tz } => set.next_after(&data.table(*tz), second)?,
+            Plan::Never | Plan::Once(_) | Plan::Interval { .. } => return self.next_after(after),
+        };
         Some(Timestamp(next * 1_000))
     }
 
@@ -182,7 +200,7 @@ impl Schedule {
     #[must_use]
     pub fn zone(&self) -> Tz {
         match &self.0 {
-            Plan::Cron { tz, .. } => *tz,
+            Plan::Cron { tz, .. } | Plan::Rule { tz, .. } => *tz,
             Plan::Never | Plan::Once(_) | Plan::Interval { .. } => Tz::UTC,
         }
     }
@@ -195,7 +213,7 @@ impl Schedule {
 
     /// Counts the instants from `first`, an instant of this schedule, up to and including `bound`.
     ///
-    /// An interval is counted arithmetically. A cron expression is iterated for at most [`OVERDUE_STEPS_MAX`]
+    /// An interval is counted arithmetically. Any other schedule is iterated for at most [`OVERDUE_STEPS_MAX`]
     /// instants; if more are due, the result is not `complete`, and another call takes `next` as its `first`.
     #[must_use]
     pub fn overdue(&self, first: Timestamp, bound: Timestamp) -> Overdue {

@@ -1,12 +1,15 @@
 //! The recurrence of a schedule, independent of its starting point.
 
+use std::sync::Arc;
+
 use super::cron::Cron;
 use super::evaluation::ClockRules;
+use super::rrule::RecurrenceSet;
 use super::{Plan, Schedule};
 use crate::timestamp::Span;
 
 /// Schedules with the same recurrence that share an instant also share all later ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recurrence {
     /// Nothing follows.
     Once,
@@ -14,6 +17,8 @@ pub(crate) enum Recurrence {
     Every(Span),
     /// A cron expression.
     Cron(ZonedCron),
+    /// A recurrence rule, and the number of its zone.
+    Rule(Arc<RecurrenceSet>, usize),
 }
 
 /// An expression in its zone, whose number orders it.
@@ -27,6 +32,7 @@ impl Schedule {
             Plan::Never | Plan::Once(_) => Recurrence::Once,
             Plan::Interval { every, .. } => Recurrence::Every(every),
             Plan::Cron { cron, tz, rules } => Recurrence::Cron(ZonedCron(cron, tz as usize, rules)),
+            Plan::Rule { ref set, tz } => Recurrence::Rule(Arc::clone(set), tz as usize),
         }
     }
 }

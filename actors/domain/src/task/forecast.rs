@@ -259,7 +259,7 @@ impl Forecast {
             upcoming = match series.recurrence {
                 Recurrence::Once => None,
                 Recurrence::Every(every) if series.calendars.is_empty() => Some(instant.plus(every)),
-                Recurrence::Every(_) | Recurrence::Cron(..) => {
+                Recurrence::Every(_) | Recurrence::Cron(..) | Recurrence::Rule(..) => {
                     timetable.and_then(|table| table.next_allowed_with(&mut lookup, instant))
                 }
             };

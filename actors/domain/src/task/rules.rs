@@ -120,7 +120,7 @@ impl Rules {
                 Some(at) => Timing::Once { at, run_if_past: false },
                 None => Timing::Recurring,
             },
-            Trigger::Interval { .. } => Timing::Recurring,
+            Trigger::Interval { .. } | Trigger::Rrule { .. } => Timing::Recurring,
             Trigger::Once { at, if_past } => Timing::Once { at: *at, run_if_past: *if_past == IfPast::Run },
             Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual => Timing::Unscheduled,
         };

@@ -9,6 +9,9 @@ use crate::identifier::TaskId;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
+/// The format version that [`Trigger::Rrule`] requires.
+pub const RRULE_FORMAT: u8 = 18;
+
 /// The condition under which a task is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
@@ -54,6 +57,19 @@ pub enum Trigger {
     },
     /// Only started manually.
     Manual,
+    /// At the local times of a recurrence rule (RFC 5545).
+    Rrule {
+        /// The rule as the client wrote it, alone or with other iCalendar lines.
+        rule: String,
+        /// The local time at which the rule starts; `None` if the text has a `DTSTART`.
+        start: Option<String>,
+        /// The IANA zone whose local time the rule means.
+        timezone: String,
+        /// The policy for daylight saving transitions.
+        dst: Dst,
+        /// The format version that added this trigger.
+        since: Since<RRULE_FORMAT>,
+    },
 }
 
 /// How a cron expression is read.

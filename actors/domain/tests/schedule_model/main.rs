@@ -7,6 +7,7 @@ mod days;
 mod decades;
 mod fields;
 mod nights;
+mod recurrence_rules;
 mod series;
 mod texts;
 

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SPAN_MAX};
-use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, Schedule};
+use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
 use escapement_domain::task::trigger as domain;
 use escapement_formats::json::{self, Encode, Field, Fields, ValidationErrors, request_body};
 use serde::Serialize;
@@ -14,7 +15,7 @@ use utoipa::ToSchema;
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors};
 
-const AVAILABLE: [&str; 6] = ["cron", "interval", "once", "event", "after", "manual"];
+const AVAILABLE: [&str; 7] = ["cron", "interval", "once", "event", "after", "manual", "rrule"];
 
 /// When a task runs.
 #[derive(Debug, Serialize, ToSchema)]
@@ -75,6 +76,24 @@ pub(crate) enum Trigger {
     },
     /// Only when started manually.
     Manual,
+    /// At the local times of a recurrence rule (RFC 5545), such as every other Friday.
+    Rrule {
+        /// The rule, or the iCalendar lines `DTSTART`, `RRULE`, `RDATE` and `EXDATE`.
+        #[schema(max_length = 16384, example = "FREQ=WEEKLY;INTERVAL=2;BYDAY=FR")]
+        rule: String,
+        /// The local time at which the rule starts, without a UTC offset. It sets the first period and the
+        /// time of day. Default: the rule's `DTSTART`, which is then required.
+        #[serde(default)]
+        #[schema(example = "2027-01-01T09:00:00")]
+        start: Option<String>,
+        /// An IANA time zone. If it is omitted, the `TZID` of `DTSTART` is used, or else UTC.
+        #[serde(default)]
+        #[schema(example = "Europe/Berlin")]
+        timezone: String,
+        /// How daylight saving time changes are handled.
+        #[serde(default)]
+        dst: Dst,
+    },
 }
 
 impl Syntax {
@@ -115,6 +134,9 @@ impl From<domain::Trigger> for Trigger {
                 condition: AfterCondition(condition),
             },
             domain::Trigger::Manual => Self::Manual,
+            domain::Trigger::Rrule { rule, start, timezone, dst, .. } => {
+                Self::Rrule { rule, start, timezone, dst: dst.into() }
+            }
         }
     }
 }
@@ -138,6 +160,7 @@ pub(super) fn read(
     let before = errors.len();
     let trigger = match name.as_str() {
         "cron" => cron(&mut fields, errors),
+        "rrule" => rrule(&mut fields, errors),
         "interval" => interval(&mut fields, errors),
         "once" => once(&mut fields, context, errors),
         "event" => inputs::event(&mut fields, errors),
@@ -165,6 +188,24 @@ fn cron(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domain
         dst: dst.map(Into::into).unwrap_or_default(),
         syntax: syntax.unwrap_or_default(),
     })
+}
+
+fn rrule(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domain::Trigger> {
+    let rule = fields.required("rule", errors);
+    let rule = rule.and_then(|field| field.text(1..=RULE_BYTES_MAX, |_| true, "", errors));
+    let start = fields.read("start", errors, Field::string);
+    let timezone = fields.read("timezone", errors, Field::string);
+    let dst = fields.read("dst", errors, Dst::read).map(Into::into).unwrap_or_default();
+    let rule = rule?;
+    let in_zone = |timezone| domain::Trigger::Rrule {
+        rule: rule.clone(),
+        start: start.clone(),
+        timezone,
+        dst,
+        since: Since,
+    };
+    // Responses show the zone that applies, also if only `DTSTART` names it.
+    Some(in_zone(timezone.unwrap_or_else(|| LocalClock::of(&in_zone("UTC".into())).name().into())))
 }
 
 fn interval(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domain::Trigger> {

@@ -45,8 +45,12 @@ fn of_monitor(definition: &Definition) -> Option<String> {
 
 fn of_deadline(definition: &Definition) -> Option<String> {
     match definition.deadline? {
-        deadline @ Deadline::TimeOfDay(_) if !matches!(definition.trigger, Trigger::Cron { .. }) => {
-            Some(format!("/deadline: {deadline} is in UTC, because only a cron trigger has a time zone"))
+        deadline @ Deadline::TimeOfDay(_)
+            if !matches!(definition.trigger, Trigger::Cron { .. } | Trigger::Rrule { .. }) =>
+        {
+            Some(format!(
+                "/deadline: {deadline} is in UTC, because only cron and rrule triggers have a time zone"
+            ))
         }
         Deadline::After(span) if span <= definition.jitter => {
             Some("/deadline: is not longer than jitter, so it can pass before the execution starts".into())

@@ -177,6 +177,10 @@ fn put(document: &mut Value, changed: &Fields) {
         }
         action.insert((*key).into(), fields["work"].clone().into());
     }
+    // A recurrence rule can have several lines, so only its zone has a field.
+    if has(&["timezone"]) && document["trigger"]["type"] == "rrule" {
+        document["trigger"]["timezone"] = fields["timezone"].clone().into();
+    }
     if has(&["trigger", "when", "timezone"])
         && let Some((kind, key)) = TRIGGERS.iter().find(|(kind, _)| *kind == fields["trigger"])
         && let Some(trigger) = part(document, "trigger")
@@ -214,6 +218,18 @@ mod tests {
         posted.insert("definition".into(), text.map_or(page.text, str::to_owned));
         posted.extend(changed.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         Draft::sent(posted)
+    }
+
+    #[test]
+    fn a_recurrence_rule_is_kept_and_its_zone_can_be_edited() {
+        let mut document = known();
+        document["trigger"] = json!({ "type": "rrule", "rule": "DTSTART:20270101\nRRULE:FREQ=DAILY" });
+        let page = Draft::of(document.clone());
+        let mut posted = page.fields.clone();
+        posted.extend([("before".into(), page.before()), ("definition".into(), page.text)]);
+        posted.insert("timezone".into(), "Asia/Tokyo".into());
+        document["trigger"]["timezone"] = "Asia/Tokyo".into();
+        assert_eq!(Draft::sent(posted).document, Ok(document));
     }
 
     #[test]

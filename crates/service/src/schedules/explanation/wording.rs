@@ -161,7 +161,7 @@ pub(super) fn explain_no_occurrence(id: TaskId, at: Timestamp, history: &TaskHis
     }
     let sentence = describe(&definition.trigger);
     let plan = Schedule::compile(&definition.trigger, id, history.created_at).ok();
-    let after = |instant| plan.and_then(|plan| plan.next_after(instant));
+    let after = |instant| plan.as_ref().and_then(|plan| plan.next_after(instant));
     if after(Timestamp(at.0 - 1)) == Some(at) {
         return match (definition.start_at, definition.end_at) {
             (Some(start), _) if at < start => format!("it is before the task's start at {start}"),

@@ -1,0 +1,64 @@
+//! Tasks with an `rrule` trigger, on a running node.
+
+use escapement_domain::task::trigger::RRULE_FORMAT;
+use serde_json::{Value, json};
+
+use crate::harness::api::{items, text};
+use crate::harness::definitions::{await_count, noop};
+use crate::harness::development::Development;
+use crate::harness::program::{escapement, run_cli};
+use crate::harness::wait::instant_in;
+
+const FRIDAYS: &str = "FREQ=WEEKLY;INTERVAL=2;BYDAY=FR";
+
+#[test]
+fn a_rule_is_previewed_created_exported_and_applied() {
+    let development = Development::start();
+    let api = development.api();
+    let rule =
+        ["--rrule", FRIDAYS, "--start", "2100-03-19T09:00", "--timezone", "Europe/Berlin", "-o", "json"];
+    let expected = json!(["2100-03-19T08:00:00.000Z", "2100-04-02T07:00:00.000Z"]);
+    let preview =
+        escapement(&[&["schedule", "preview", "--count", "2"], &rule[..]].concat()).expect(0).json();
+    assert_eq!(preview["fires"], expected);
+
+    let create = [&["task", "create", "payroll", "--queue", "payroll"], &rule[..]].concat();
+    let task = text(&run_cli(&api, &create, None).expect(0).json(), "id");
+    let next = || api.get(&format!("/api/scheduled-tasks/{task}/next?count=2"))["fires"].clone();
+    assert_eq!(next(), expected);
+
+    let pasted = format!("DTSTART;TZID=Asia/Tokyo:21000319T090000\nRRULE:{FRIDAYS}\nEXDATE:21000319T090000");
+    run_cli(&api, &["task", "update", "payroll", "--rrule", &pasted], None).expect(0);
+    assert_eq!(next(), json!(["2100-04-02T00:00:00.000Z", "2100-04-16T00:00:00.000Z"]));
+    let exported = run_cli(&api, &["export"], None).expect(0).out;
+    assert!(exported.contains("timezone: Asia/Tokyo"), "{exported}");
+    let applied = run_cli(&api, &["-o", "json", "apply", "-f", "-"], Some(&exported)).expect(0).json();
+    assert_eq!(applied["unchanged"], json!(["payroll"]));
+}
+
+#[test]
+fn a_rule_fires_and_is_reconciled_and_forecast() {
+    let development = Development::start();
+    let api = development.api();
+    let from = instant_in(-1_000);
+    let trigger = json!({ "type": "rrule", "rule": "FREQ=SECONDLY", "start": "1990-01-01" });
+    let task = api.create_id(&noop("beat", &trigger));
+    let forecast = api.get("/api/schedules/forecast?horizon=1h&step=1m");
+    assert_eq!(forecast["peak"]["fires"], 60, "{forecast}");
+    let succeeded = await_count(&api, &task, "succeeded", 2);
+    let to = text(&succeeded[0], "scheduled_at");
+    let fires = items(&api.get(&format!("/api/audit/fires?from={from}&to={to}")));
+    let has_fired = |fire: &Value| fire["status"] == "on_time" || fire["status"] == "late";
+    assert!(!fires.is_empty() && fires.iter().all(has_fired), "{fires:?}");
+}
+
+#[test]
+fn a_rule_is_rejected_until_every_node_supports_it() {
+    let development = Development::start_as(|mut command| {
+        command.env("ESCAPEMENT__STORAGE__FORMAT", (RRULE_FORMAT - 1).to_string());
+        command
+    });
+    let trigger = json!({ "type": "rrule", "rule": FRIDAYS, "start": "2027-01-01" });
+    let problem = development.api().post("/api/scheduled-tasks", &noop("payroll", &trigger)).json();
+    assert!(problem.to_string().contains(&format!("requires format version {RRULE_FORMAT}")), "{problem}");
+}
