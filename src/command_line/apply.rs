@@ -1,8 +1,9 @@
-//! `apply`: makes tasks match their definitions in files, by name.
+//! `apply`: makes tasks and settings match their definitions in files, by name.
 //!
 //! The node validates each task and plans its change, then applies all changes atomically. If it cannot,
 //! tasks are created or replaced one by one, predecessors first, and repeating the command after a failure
-//! completes the rest. Unchanged tasks are not written.
+//! completes the rest. Unchanged tasks are not written. Settings are written before the tasks and deleted after
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,13 +16,16 @@ use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
+use super::apply_report::print_changes;
+use super::apply_settings::SettingsPlan;
 use super::client::{Client, Request};
-use super::connection::Output;
+use super::export_portability::{depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors};
 use super::failure::Failure;
-use super::manifest::{Manifest, read_all};
+use super::manifest::{Definitions, Manifest, read_all};
 use super::problem::Problem;
 use super::response::WithJson;
 use super::screen::{Screen, note};
+use super::setting::{Setting, SettingKind};
 use super::table::visible;
 
 /// The largest request body that a node accepts.
@@ -36,48 +40,71 @@ const EXAMPLES: &str = "Examples:
   escapement apply -f tasks/                   every .yaml, .toml and .json file, recursively
   escapement export --label team=qa > tasks.yaml
   escapement apply -f tasks.yaml --prune team=qa
+  escapement apply -f cluster.yaml --dry-run --check     exit with 1 if the cluster differs
 
 A file holds tasks in the API's format. Several tasks can be YAML documents, a list, or a list under `tasks`:
   name: nightly
   trigger: {type: cron, expression: \"0 2 * * *\", timezone: Europe/Berlin}
   action: {type: http, method: POST, url: https://runner.example/suites/7}
 A task that runs after others names them: trigger: {type: after, tasks: [nightly]}.
+Beside `tasks`, a file can have the lists `calendars`, `pools`, `limits`, `notifications` and `alerts`, as `export --all` writes them.
 
 With --prune, tasks that have the label and are in none of the files are deleted. Input without any task is rejected unless --allow-empty is given.
-Changes are applied atomically. If that is not possible, for example with more than 512 changes, the command says so.";
+Changes to tasks are applied atomically. If that is not possible, for example with more than 512 changes, the command says so.";
 
-/// Create, update and delete tasks to match their definitions in files
+/// Create, update and delete tasks and settings to match their definitions in files
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct ApplyCommand {
-    /// A file or directory with tasks; - for standard input
+    /// A file or directory with definitions; - for standard input
     #[arg(short, long, value_name = "FILE|DIR", required = true)]
     file: Vec<PathBuf>,
     #[command(flatten)]
     options: ApplyOptions,
-    /// Let --prune delete every task with the label if the input contains no task
+    #[command(flatten)]
+    pruning: PruneOptions,
+    /// With --dry-run, exit with 1 if anything would change
+    #[arg(long, requires = "dry_run")]
+    check: bool,
+}
+
+#[derive(Debug, Args)]
+struct PruneOptions {
+    /// Delete the calendars, pools, limits, notifications and alert rules that are not in the input
+    #[arg(long)]
+    prune_settings: bool,
+    /// Let --prune or --prune-settings delete everything that it covers if the input has none of it
     #[arg(long)]
     allow_empty: bool,
 }
 
 /// How tasks are applied.
-#[derive(Clone, Debug, Default, Args)]
-pub(super) struct ApplyOptions {
+#[derive(Debug, Args)]
+struct ApplyOptions {
     /// Show what would change without changing it
     #[arg(long)]
-    pub(super) dry_run: bool,
+    dry_run: bool,
     /// Delete tasks that have this label and are not in the input
     #[arg(long, value_name = "NAME=VALUE")]
-    pub(super) prune: Option<String>,
+    prune: Option<String>,
+}
+
+/// Everything that one `apply` changes.
+pub(super) struct Plan {
+    /// The tasks in the input, predecessors first.
+    pub(super) tasks: Vec<PlannedChange>,
+    /// The ids and names of the tasks to delete.
+    pub(super) deleted_tasks: Vec<(String, String)>,
+    pub(super) settings: SettingsPlan,
 }
 
 /// The planned change for one task.
-struct PlannedChange {
-    manifest: Manifest,
-    change: Change,
+pub(super) struct PlannedChange {
+    pub(super) manifest: Manifest,
+    pub(super) change: Change,
 }
 
-enum Change {
+pub(super) enum Change {
     Create,
     /// These fields differ.
     Replace(Vec<String>),
@@ -86,11 +113,12 @@ enum Change {
 
 impl ApplyCommand {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let manifests = read_all(&self.file)?;
+        let input = read_all(&self.file)?;
+        let PruneOptions { prune_settings, allow_empty } = self.pruning;
         // Empty input usually means a failed generator or a wrong directory.
         if let Some(label) = &self.options.prune
-            && manifests.is_empty()
-            && !self.allow_empty
+            && input.tasks.is_empty()
+            && !allow_empty
         {
             let message = format!(
                 "nothing was changed: the input contains no task, so --prune would delete every task with the label {label}"
@@ -99,34 +127,141 @@ impl ApplyCommand {
                 Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
             );
         }
-        apply(manifests, &self.options, client, screen).await
+        if prune_settings && !input.lists_settings && !allow_empty {
+            let message = "nothing was changed: the input contains no list of settings, so --prune-settings would \
+                           delete every calendar, pool, limit, notification and alert rule";
+            return Err(
+                Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
+            );
+        }
+        match apply_all(input, &self.options, prune_settings, client, screen).await? {
+            1 if self.check => Err(drift("1 difference")),
+            count @ 2.. if self.check => Err(drift(&format!("{count} differences"))),
+            _ => Ok(()),
+        }
     }
 }
 
-/// Makes the tasks match the manifests.
-pub(super) async fn apply(
-    manifests: Vec<Manifest>,
-    options: &ApplyOptions,
+fn drift(differences: &str) -> Failure {
+    Failure::stopped(format!("the cluster does not match the files: {differences}"))
+        .advise("apply the files, or update them with `escapement export`")
+}
+
+/// Applies the tasks and notifications that an importer made of `source`.
+pub(super) async fn apply_imported(
+    source: &str,
+    tasks: Vec<Value>,
+    notifications: Vec<Value>,
+    dry_run: bool,
     client: &Client,
     screen: &mut Screen<'_>,
 ) -> Result<(), Failure> {
+    let manifest = |task: Value| Manifest {
+        source: source.to_owned(),
+        name: task["name"].as_str().unwrap_or_default().to_owned(),
+        task,
+    };
+    let setting = |item| Setting::new(SettingKind::Notification, source.to_owned(), item);
+    let input = Definitions {
+        tasks: tasks.into_iter().map(manifest).collect(),
+        lists_settings: !notifications.is_empty(),
+        settings: notifications.into_iter().map(setting).collect::<Result<_, _>>()?,
+    };
+    apply_all(input, &ApplyOptions { dry_run, prune: None }, false, client, screen).await.map(drop)
+}
+
+/// Makes the cluster match the input, and returns the number of differences.
+async fn apply_all(
+    input: Definitions,
+    options: &ApplyOptions,
+    prunes_settings: bool,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<usize, Failure> {
     let mut known = TaskIdCache { client, ids: BTreeMap::new() };
-    let steps = plan(sort_by_dependency(manifests)?, &mut known).await?;
-    let names: BTreeSet<&str> = steps.iter().map(|step| &*step.manifest.name).collect();
-    let superfluous = match &options.prune {
-        Some(label) => to_prune(label, &names, client).await?,
+    let plan = plan_all(input, options, prunes_settings, &mut known).await?;
+    let Plan { tasks, deleted_tasks, settings } = &plan;
+    let changes = tasks.iter().filter(|step| !matches!(step.change, Change::None));
+    let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
+    let writes = settings.writes().count();
+    let differences = changes.len() + deleted_tasks.len() + writes + settings.deletions.len();
+    let mut obstacle = None;
+    // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
+    if options.dry_run || writes > 0 {
+        let tasks = changes.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
+        obstacle = apply_atomically(tasks, &changes, deleted_tasks, Stage::DryRun, client).await?;
+    }
+    if !options.dry_run {
+        settings.write(client).await?;
+        let tasks = changes.iter().map(|manifest| manifest.task.clone()).collect();
+        let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
+        obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, client).await?;
+    }
+    print_changes(&plan, options.dry_run, screen)?;
+    if let Some(obstacle) = obstacle {
+        let verb = if options.dry_run { "would be" } else { "are" };
+        note(&format!("the changes {verb} made in several steps: {obstacle}"));
+    }
+    if !options.dry_run {
+        if obstacle.is_some() {
+            apply_singly(changes, &mut known).await?;
+            delete(deleted_tasks.clone(), client).await?;
+        }
+        settings.delete(client).await?;
+    }
+    Ok(differences)
+}
+
+/// Validates the input and compares it with the cluster.
+async fn plan_all(
+    input: Definitions,
+    options: &ApplyOptions,
+    prunes_settings: bool,
+    known: &mut TaskIdCache<'_>,
+) -> Result<Plan, Failure> {
+    let client = known.client;
+    let mut settings = SettingsPlan::new(&input, prunes_settings, client).await?;
+    let mut manifests = input.tasks;
+    for Manifest { source, name, task } in
+        manifests.iter_mut().filter(|found| depends_on_cluster(&found.task))
+    {
+        // Planning reports a task that cannot be looked up.
+        let stored = match present(client, name).await {
+            Err(Failure::Refused(problem)) if problem.status < 500 => continue,
+            stored => stored?.map(|task| task.json),
+        };
+        if fit_to_cluster(task, stored.as_ref()) && stored.is_none() {
+            note(&visible(&format!(
+                "note: {source}: `{name}` has finished, so it gets a manual trigger; remove `state: finished` to schedule it"
+            )));
+        }
+    }
+    let (tasks, errors) = plan(sort_by_dependency(manifests)?, &settings, known).await?;
+    settings.errors.extend(errors);
+    reject(&settings.errors)?;
+    let deleted_tasks = match &options.prune {
+        Some(label) => {
+            to_prune(label, &tasks.iter().map(|step| &*step.manifest.name).collect(), client).await?
+        }
         None => Vec::new(),
     };
-    let changes = steps.iter().filter(|step| !matches!(step.change, Change::None));
-    let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
-    let obstacle = apply_atomically(&changes, &superfluous, options.dry_run, client).await?;
-    print_changes(&steps, &superfluous, options.dry_run, screen)?;
-    let Some(obstacle) = obstacle else { return Ok(()) };
-    let verb = if options.dry_run { "would be" } else { "are" };
-    note(&format!("the changes {verb} made in several steps: {obstacle}"));
-    if options.dry_run {
+    settings.check_tasks(&tasks, &deleted_tasks, client).await?;
+    reject(&settings.errors)?;
+    Ok(Plan { tasks, deleted_tasks, settings })
+}
+
+fn reject(errors: &[String]) -> Result<(), Failure> {
+    if errors.is_empty() {
         return Ok(());
     }
+    let lines: Vec<String> = errors.iter().flat_map(|error| error.split('\n')).map(visible).collect();
+    Err(Failure::stopped(format!("nothing was changed:\n{}", lines.join("\n")))
+        .advise("fix the errors above"))
+}
+
+/// Writes tasks one by one.
+async fn apply_singly(changes: Vec<&Manifest>, known: &mut TaskIdCache<'_>) -> Result<(), Failure> {
+    let client = known.client;
     for (done, manifest) in changes.into_iter().enumerate() {
         let task = known
             .with_ids(&manifest.task)
@@ -142,21 +277,31 @@ pub(super) async fn apply(
         })?;
         known.ids.remove(&manifest.name);
     }
-    delete(superfluous, client).await
+    Ok(())
+}
+
+/// When the atomic request is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    DryRun,
+    /// Before any other change.
+    First,
+    AfterSettings,
 }
 
 /// Applies all changes atomically, or validates them in a dry run. Returns the reason if the node cannot
-/// apply them atomically.
+/// apply them atomically. `tasks` has the definition to send for each change.
 async fn apply_atomically(
+    tasks: Vec<Value>,
     changes: &[&Manifest],
     to_prune: &[(String, String)],
-    is_dry: bool,
+    stage: Stage,
     client: &Client,
 ) -> Result<Option<&'static str>, Failure> {
     if changes.is_empty() && to_prune.is_empty() {
         return Ok(None);
     }
-    let tasks: Vec<&Value> = changes.iter().map(|manifest| &manifest.task).collect();
+    let is_dry = stage == Stage::DryRun;
     let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
     let body = json!({ "tasks": tasks, "delete": ids }).to_string();
     if body.len() > BODY_BYTES_MAX {
@@ -178,7 +323,12 @@ async fn apply_atomically(
     let output =
         if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
     let advice = problem.advice().filter(|_| problem.status != 422).unwrap_or("fix the errors above");
-    Err(Failure::stopped(format!("nothing was changed:\n{output}")).advise(advice))
+    let outcome = if stage == Stage::AfterSettings {
+        "the settings were written, but no task was changed"
+    } else {
+        "nothing was changed"
+    };
+    Err(Failure::stopped(format!("{outcome}:\n{output}")).advise(advice))
 }
 
 /// Returns why the changes cannot be applied atomically, if the error concerns the atomic request and not the
@@ -229,12 +379,6 @@ fn sort_by_dependency(mut left: Vec<Manifest>) -> Result<Vec<Manifest>, Failure>
     Ok(ordered)
 }
 
-/// A task's predecessors, as written in the file.
-fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
-    let tasks = &task["trigger"]["tasks"];
-    tasks.as_array().into_iter().flatten().filter_map(Value::as_str)
-}
-
 /// A cache of task ids by name.
 struct TaskIdCache<'a> {
     client: &'a Client,
@@ -257,15 +401,13 @@ impl TaskIdCache<'_> {
 
     /// Returns the task with its predecessors' names replaced by ids, or `None` if one does not exist.
     async fn with_ids(&mut self, task: &Value) -> Result<Option<Value>, Failure> {
-        let mut ids = Vec::new();
+        let mut ids = BTreeMap::new();
         for name in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
             let Some(id) = self.id(&name).await? else { return Ok(None) };
-            ids.push(id);
+            ids.insert(name, id);
         }
         let mut task = task.clone();
-        if !ids.is_empty() {
-            task["trigger"]["tasks"] = json!(ids);
-        }
+        rename_predecessors(&mut task, |name| ids.get(name).cloned());
         Ok(Some(task))
     }
 }
@@ -278,8 +420,12 @@ async fn present(client: &Client, name: &str) -> Result<Option<WithJson<Task>>, 
     }
 }
 
-/// Has the node validate each task and plan its change.
-async fn plan(manifests: Vec<Manifest>, known: &mut TaskIdCache<'_>) -> Result<Vec<PlannedChange>, Failure> {
+/// Has the node validate each task and plan its change. Also returns the validation errors.
+async fn plan(
+    manifests: Vec<Manifest>,
+    settings: &SettingsPlan,
+    known: &mut TaskIdCache<'_>,
+) -> Result<(Vec<PlannedChange>, Vec<String>), Failure> {
     let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
     let mut steps = Vec::with_capacity(manifests.len());
     let mut errors = Vec::new();
@@ -311,6 +457,7 @@ async fn plan(manifests: Vec<Manifest>, known: &mut TaskIdCache<'_>) -> Result<V
                 planned
                     .warnings
                     .iter()
+                    .filter(|warning| !settings.resolves(task, warning))
                     .for_each(|warning| note(&format!("warning: {source}: {}", visible(warning))));
                 let change = match planned.change {
                     OpenEnum::Known(task::Change::Create) => Change::Create,
@@ -332,11 +479,7 @@ async fn plan(manifests: Vec<Manifest>, known: &mut TaskIdCache<'_>) -> Result<V
             Err(failure) => return Err(failure),
         }
     }
-    if errors.is_empty() {
-        return Ok(steps);
-    }
-    let output = errors.join("\n");
-    Err(Failure::stopped(format!("nothing was changed:\n{output}")).advise("fix the errors above"))
+    Ok((steps, errors))
 }
 
 /// The fields in which the existing task differs from the planned one.
@@ -380,47 +523,6 @@ async fn delete(mut tasks: Vec<(String, String)>, client: &Client) -> Result<(),
         tasks = awaited;
     }
     Ok(())
-}
-
-fn print_changes(
-    steps: &[PlannedChange],
-    to_prune: &[(String, String)],
-    is_dry: bool,
-    screen: &mut Screen<'_>,
-) -> Result<(), Failure> {
-    let named = |is_selected: fn(&Change) -> bool| -> Vec<&str> {
-        steps.iter().filter(|step| is_selected(&step.change)).map(|step| &*step.manifest.name).collect()
-    };
-    let unchanged = named(|change| matches!(change, Change::None));
-    if screen.output == Output::Json {
-        let output = json!({
-            "dry_run": is_dry,
-            "created": named(|change| matches!(change, Change::Create)),
-            "changed": named(|change| matches!(change, Change::Replace(_))),
-            "deleted": to_prune.iter().map(|(_, name)| name).collect::<Vec<_>>(),
-            "unchanged": unchanged,
-        });
-        return screen.line(&output.to_string());
-    }
-    let mut text = String::new();
-    for PlannedChange { manifest, change } in steps {
-        let name = visible(&manifest.name);
-        match change {
-            Change::Create => text += &format!("create  {name}\n"),
-            Change::Replace(fields) => text += &format!("change  {name}: {}\n", fields.join(", ")),
-            Change::None => {}
-        }
-    }
-    to_prune.iter().for_each(|(_, name)| text += &format!("delete  {}\n", visible(name)));
-    match unchanged.len() {
-        0 => {}
-        1 => text += "1 task is unchanged\n",
-        count => text += &format!("{count} tasks are unchanged\n"),
-    }
-    if is_dry {
-        text += "nothing was changed (--dry-run)\n";
-    }
-    screen.text(&text)
 }
 
 #[cfg(test)]

@@ -24,7 +24,8 @@ pub(super) fn read_json(file: &Path, list_advice: &str) -> Result<String, Failur
 /// [`read_json`].
 pub(super) fn read_task(file: &Path, list_advice: &str) -> Result<String, Failure> {
     let text = read(file)?;
-    let kind = file.extension().and_then(|kind| kind.to_str());
+    let kind = file.extension().and_then(|kind| kind.to_str()).map(str::to_ascii_lowercase);
+    let kind = kind.as_deref();
     // JSON is sent verbatim, whatever the file's name.
     if !matches!(kind, Some("toml" | "yaml" | "yml")) || serde_json::from_str::<Value>(&text).is_ok() {
         return one_object(file, text, list_advice);
@@ -102,6 +103,7 @@ mod tests {
         };
         assert_eq!(read("a.toml", "priority = 7"), r#"{"priority":7}"#);
         assert_eq!(read("a.toml", "[[tasks]]\npriority = 7"), r#"{"priority":7}"#);
+        assert_eq!(read("a.TOML", "priority = 7"), r#"{"priority":7}"#);
         assert_eq!(read("a.yml", "priority: 7"), r#"{"priority":7}"#);
         assert_eq!(read("a.yaml", r#"{"z": 1.0, "a": 2}"#), r#"{"z": 1.0, "a": 2}"#);
         assert!(read("a.yaml", "name: a\n---\nname: b").contains("holds 2 tasks"));

@@ -1,5 +1,5 @@
-//! Tasks as code: reads definitions in the API's format from YAML, TOML or JSON files and directories, and
-//! writes them.
+//! Tasks as code: reads tasks and settings in the API's format from YAML, TOML or JSON files and directories,
+//! and writes them.
 //!
 //! Does not contain: validation, which the node does.
 
@@ -7,22 +7,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use escapement_formats::{text, yaml};
+use escapement_formats::json::{shown, suggestion};
+use escapement_formats::text;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::connection::Output;
 use super::failure::Failure;
+use super::manifest_syntax::documents;
 use super::screen::Screen;
+use super::setting::{Setting, SettingKind};
 
 /// Extensions of definition files. Other files in a directory are ignored.
 const EXTENSIONS: [&str; 4] = ["yaml", "yml", "toml", "json"];
 /// Maximum file size.
-const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Fields that are written first.
 const LEADING_FIELDS: [&str; 5] = ["name", "description", "kind", "trigger", "action"];
-/// The key under which the TOML crate stores an unquoted date.
-const TOML_DATE: &str = "$__toml_private_datetime";
 
 /// A task definition from a file.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,31 +36,131 @@ pub(super) struct Manifest {
     pub(super) task: Value,
 }
 
-/// Reads every task in the given files and directories; `-` is standard input.
+/// The contents of one or more files.
+#[derive(Debug, Default)]
+pub(super) struct Definitions {
+    pub(super) tasks: Vec<Manifest>,
+    pub(super) settings: Vec<Setting>,
+    /// Whether there is a list of settings, even an empty one.
+    pub(super) lists_settings: bool,
+}
+
+impl Definitions {
+    /// Adds the contents of a text. Each task must have a name.
+    fn add_text(&mut self, source: &str, kind: Option<&str>, text: &str) -> Result<(), Failure> {
+        let tasks = self.collect(source, documents(source, kind, text)?)?;
+        let count = tasks.len();
+        for (number, task) in (1..).zip(tasks) {
+            let source = if count == 1 { source.to_owned() } else { format!("{source}, task {number}") };
+            let name = match &task["name"] {
+                Value::String(name) => name.clone(),
+                Value::Null => return Err(unnamed(&source, &task)),
+                other => {
+                    let message =
+                        format!("{source}: the name must be a string, got {}", shown(&other.to_string()));
+                    return Err(Failure::stopped(message).advise("put the name into quotes"));
+                }
+            };
+            self.tasks.push(Manifest { source, name, task });
+        }
+        Ok(())
+    }
+
+    /// Adds the settings in documents, and returns the tasks. A document is a task, a list of documents, or an
+    /// object with lists.
+    fn collect(&mut self, source: &str, documents: Vec<Value>) -> Result<Vec<Value>, Failure> {
+        let mut tasks = Vec::new();
+        for document in documents {
+            match document {
+                Value::Array(items) => tasks.extend(self.collect(source, items)?),
+                Value::Object(mut fields) => {
+                    let count = fields.len();
+                    fields.retain(|key, _| key != "$schema" && !key.starts_with("x-"));
+                    if has_lists(&fields) || fields.is_empty() && count > 0 {
+                        tasks.extend(self.collect_lists(source, fields)?);
+                    } else {
+                        tasks.push(fields.into());
+                    }
+                }
+                Value::Null => {}
+                task => tasks.push(task),
+            }
+        }
+        Ok(tasks)
+    }
+
+    fn collect_lists(&mut self, source: &str, mut lists: Map<String, Value>) -> Result<Vec<Value>, Failure> {
+        let tasks = lists.remove("tasks");
+        for (key, list) in lists {
+            let Some(kind) = SettingKind::ALL.into_iter().find(|kind| kind.list() == key) else {
+                let known = [&["tasks"][..], &SettingKind::ALL.map(SettingKind::list)].concat();
+                let message = format!(
+                    "{source}: unknown top-level key `{}`; {}",
+                    shown(&key),
+                    suggestion(&key, &known)
+                );
+                return Err(
+                    Failure::stopped(message).advise("start the key with `x-` if it only holds YAML anchors")
+                );
+            };
+            let items = match list {
+                Value::Array(items) => items,
+                Value::Null => Vec::new(),
+                _ => return Err(Failure::stopped(format!("{source}: `{key}` must be a list"))),
+            };
+            self.lists_settings = true;
+            for (number, item) in (1..).zip(items) {
+                let setting = Setting::new(kind, format!("{source}, {} {number}", kind.noun()), item)?;
+                self.settings.push(Setting { source: source.to_owned(), ..setting });
+            }
+        }
+        self.collect(source, tasks.into_iter().collect())
+    }
+}
+
+/// Whether an object holds lists of definitions instead of being a task, which can have `calendars` too.
+fn has_lists(fields: &Map<String, Value>) -> bool {
+    let is_task = ["name", "trigger", "action"].iter().any(|field| fields.contains_key(*field));
+    let is_list = |key: &&str| fields.get(*key).is_some_and(|list| !list[0].is_string());
+    fields.contains_key("tasks") || !is_task && SettingKind::ALL.map(SettingKind::list).iter().any(is_list)
+}
+
+fn unnamed(source: &str, task: &Value) -> Failure {
+    let failure = Failure::stopped(format!("{source} has no name: tasks are identified by name"));
+    match task.as_object().into_iter().flatten().find(|(_, value)| value[0].is_object()) {
+        Some((key, _)) => failure.advise(format!(
+            "if `{}` is meant as a top-level list, call it tasks, calendars, pools, limits, notifications or alerts",
+            shown(key)
+        )),
+        None => failure,
+    }
+}
+
+/// Reads every definition in the given files and directories; `-` is standard input.
 ///
 /// # Errors
 /// [`Failure`] with the file and the position in it.
-pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Manifest>, Failure> {
-    let mut found = Vec::new();
+pub(super) fn read_all(paths: &[PathBuf]) -> Result<Definitions, Failure> {
+    let mut found = Definitions::default();
     let mut blank_file_error = None;
     for path in paths {
         if path == Path::new("-") {
-            found.extend(parse("standard input", None, &read(io::stdin().lock(), path)?)?);
+            found.add_text("standard input", None, &read(io::stdin().lock(), path)?)?;
             continue;
         }
         for file in files(path)? {
             let opened = fs::File::open(&file).map_err(|error| Failure::file("read", &file, &error))?;
             let kind = file.extension().and_then(|kind| kind.to_str());
             let text = read(opened, &file)?;
-            match parse(&file.display().to_string(), kind, &text) {
+            match found.add_text(&file.display().to_string(), kind, &text) {
                 Err(error) if is_blank(&text) => blank_file_error = blank_file_error.or(Some(error)),
-                parsed => found.extend(parsed?),
+                added => added?,
             }
         }
     }
-    // A blank JSON or TOML file alone is empty input. Among other tasks it is an error, because it may have
-    // been truncated.
-    if let Some(error) = blank_file_error.filter(|_| !found.is_empty()) {
+    // A blank JSON or TOML file alone is empty input. Among other definitions it is an error, because it may
+    // have been truncated.
+    if let Some(error) = blank_file_error.filter(|_| !found.tasks.is_empty() || found.lists_settings) {
         return Err(error);
     }
     check_names(&found)?;
@@ -75,7 +176,7 @@ fn read(from: impl io::Read, path: &Path) -> Result<String, Failure> {
     let text =
         text::read(from.take(FILE_BYTES_MAX + 1)).map_err(|error| Failure::file("read", path, &error))?;
     if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(Failure::stopped(format!("{} is larger than 64 MiB", path.display())));
+        return Err(Failure::stopped(format!("{} is larger than 256 MiB", path.display())));
     }
     Ok(text)
 }
@@ -93,8 +194,9 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let mut found = Vec::new();
     for path in within {
         let is_hidden = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
-        let is_kind =
-            path.extension().and_then(|kind| kind.to_str()).is_some_and(|kind| EXTENSIONS.contains(&kind));
+        let is_kind = path
+            .extension()
+            .is_some_and(|kind| EXTENSIONS.iter().any(|known| kind.eq_ignore_ascii_case(known)));
         if !is_hidden && (is_kind || path.is_dir()) {
             found.extend(files(&path)?);
         }
@@ -102,69 +204,40 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(found)
 }
 
-/// Parses the tasks in a text, named or not. Without an extension it is parsed as YAML, a superset of JSON.
+/// Parses the tasks in a text, named or not, for commands that take no settings.
 pub(super) fn tasks_in(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<Value>, Failure> {
-    let wrong = |what: &str, error: &dyn std::fmt::Display| {
-        Failure::stopped(format!("{source} is not {what}: {error}"))
-    };
-    let documents = match kind {
-        Some("toml") => vec![dated(toml::from_str(text).map_err(|error| wrong("TOML", &error))?)],
-        Some("json") => vec![serde_json::from_str(text).map_err(|error| wrong("JSON", &error))?],
-        _ => yaml::read(text).map_err(|error| {
-            let failure = wrong("YAML", &error);
-            // YAML reads an unquoted cron expression that starts with `*` as an alias.
-            if error.to_string().contains("unknown anchor") {
-                failure.advise("put the expression into quotes")
-            } else {
-                failure
-            }
-        })?,
-    };
-    let mut tasks = Vec::new();
-    documents.into_iter().for_each(|document| collect_tasks(document, &mut tasks));
-    Ok(tasks)
+    let mut found = Definitions::default();
+    let documents = documents(source, kind, text)?;
+    // Alone, an empty `calendars` is a change to a task.
+    if documents == [json!({ "calendars": [] })] {
+        return Ok(documents);
+    }
+    let tasks = found.collect(source, documents)?;
+    reject_settings(&found).map(|()| tasks)
 }
 
 /// Parses a text into tasks, each of which must have a name.
 pub(super) fn parse(source: &str, kind: Option<&str>, text: &str) -> Result<Vec<Manifest>, Failure> {
-    let tasks = tasks_in(source, kind, text)?;
-    let count = tasks.len();
-    let place =
-        |number: usize| if count == 1 { source.to_owned() } else { format!("{source}, task {number}") };
-    let manifest = |(number, task): (usize, Value)| match &task["name"] {
-        Value::String(name) => Ok(Manifest { source: place(number), name: name.clone(), task }),
-        _ => Err(Failure::stopped(format!("{} has no name: tasks are identified by name", place(number)))),
-    };
-    (1..).zip(tasks).map(manifest).collect()
+    let mut found = Definitions::default();
+    found.add_text(source, kind, text)?;
+    reject_settings(&found).map(|()| found.tasks)
 }
 
-/// A document is a task, a list of tasks, or has a list under `tasks`.
-fn collect_tasks(document: Value, tasks: &mut Vec<Value>) {
-    match document {
-        Value::Array(items) => items.into_iter().for_each(|item| collect_tasks(item, tasks)),
-        Value::Object(mut fields) if fields.len() == 1 && fields.contains_key("tasks") => {
-            fields.remove("tasks").into_iter().for_each(|list| collect_tasks(list, tasks));
-        }
-        Value::Null => {}
-        task => tasks.push(task),
-    }
+fn reject_settings(found: &Definitions) -> Result<(), Failure> {
+    let Some(Setting { source, id, .. }) = found.settings.first() else { return Ok(()) };
+    Err(Failure::stopped(format!("{source} holds {id}, and only a task is expected"))
+        .advise("`escapement apply -f` takes tasks and settings"))
 }
 
-/// Converts TOML dates to strings, as the API expects.
-fn dated(value: Value) -> Value {
-    match value {
-        Value::Object(fields) => match fields.get(TOML_DATE) {
-            Some(date) => date.clone(),
-            None => fields.into_iter().map(|(name, value)| (name, dated(value))).collect(),
-        },
-        Value::Array(items) => items.into_iter().map(dated).collect(),
-        other => other,
-    }
-}
-
-fn check_names(found: &[Manifest]) -> Result<(), Failure> {
+fn check_names(found: &Definitions) -> Result<(), Failure> {
     let mut sources = BTreeMap::new();
-    for manifest in found {
+    for Setting { source, id, .. } in &found.settings {
+        if let Some(other) = sources.insert(id, source) {
+            return Err(Failure::stopped(format!("{id} is defined twice: in {other} and in {source}")));
+        }
+    }
+    let mut sources = BTreeMap::new();
+    for manifest in &found.tasks {
         if let Some(other) = sources.insert(&manifest.name, &manifest.source) {
             let Manifest { name, source, .. } = manifest;
             return Err(Failure::stopped(format!(
@@ -177,9 +250,9 @@ fn check_names(found: &[Manifest]) -> Result<(), Failure> {
 }
 
 /// An object whose fields have an order.
-struct Ordered(Vec<(String, Value)>);
+struct Ordered<'a, T>(Vec<(&'a str, T)>);
 
-impl Serialize for Ordered {
+impl<T: Serialize> Serialize for Ordered<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.0.len()))?;
         self.0.iter().try_for_each(|(name, value)| map.serialize_entry(name, value))?;
@@ -187,19 +260,47 @@ impl Serialize for Ordered {
     }
 }
 
-/// Writes a task as a YAML document, with the most important fields first.
+/// A definition with the most important fields first.
+fn ordered(definition: &Value) -> Ordered<'_, &Value> {
+    let fields = definition.as_object().into_iter().flatten();
+    let mut fields: Vec<(&str, &Value)> = fields.map(|(name, value)| (name.as_str(), value)).collect();
+    fields
+        .sort_by_key(|(name, _)| LEADING_FIELDS.iter().position(|first| first == name).unwrap_or(usize::MAX));
+    Ordered(fields)
+}
+
+/// Writes a task as a YAML document.
 ///
 /// # Errors
 /// [`Failure`] if serialization fails.
 pub(super) fn to_yaml(task: &Value) -> Result<String, Failure> {
-    let mut fields = task.as_object().cloned().unwrap_or_default();
-    let first = LEADING_FIELDS
-        .iter()
-        .filter_map(|name| fields.remove(*name).map(|value| ((*name).to_owned(), value)));
-    let mut ordered: Vec<(String, Value)> = first.collect();
-    ordered.extend(fields);
-    let text = serde_saphyr::to_string(&Ordered(ordered)).map_err(Failure::stopped)?;
+    let text = serde_saphyr::to_string(&ordered(task)).map_err(Failure::stopped)?;
     Ok(format!("---\n{text}"))
+}
+
+/// Prints one document with these top-level lists.
+pub(super) fn print_lists(lists: &[(&str, &[Value])], screen: &mut Screen<'_>) -> Result<(), Failure> {
+    let lists = lists.iter().map(|(key, items)| (*key, items.iter().map(ordered).collect::<Vec<_>>()));
+    let document = Ordered(lists.collect());
+    match screen.output {
+        Output::Json => screen.line(&serde_json::to_string(&document).map_err(Failure::stopped)?),
+        Output::Table => {
+            screen.text("---\n")?;
+            screen.text(&serde_saphyr::to_string(&document).map_err(Failure::stopped)?)
+        }
+    }
+}
+
+/// Prints tasks and their notifications in the format that `apply` reads.
+pub(super) fn print_document(
+    tasks: &[Value],
+    notifications: &[Value],
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    if notifications.is_empty() {
+        return print_tasks(tasks, screen);
+    }
+    print_lists(&[(SettingKind::Notification.list(), notifications), ("tasks", tasks)], screen)
 }
 
 /// Prints tasks in the format that `apply` reads: YAML documents, or a JSON list.
@@ -230,6 +331,38 @@ mod tests {
     }
 
     #[test]
+    fn schema_and_extension_keys_are_skipped_and_other_keys_are_named() {
+        assert_eq!(names(None, "$schema: s.json\nx-base: &base {name: a}\ntasks: [*base]"), ["a"]);
+        let task = parse("f", None, "x-note: 1\nname: a\ncalendars: []\n---\nx-only: 1").expect("valid");
+        assert_eq!(
+            task.iter().map(|found| &found.task).collect::<Vec<_>>(),
+            [&json!({ "name": "a", "calendars": [] })]
+        );
+        for (text, expected) in [
+            ("defaults: {}\ntasks: []", "unknown top-level key `defaults`"),
+            ("task: [{name: a}]", "if `task` is meant as a top-level list"),
+            ("pools: {name: a}", "`pools` must be a list"),
+            ("limits: [{name: a}]", "f, limit 1: each limit needs a `kind`"),
+            ("calendars: [{name: a}]", "holds calendar `a`, and only a task is expected"),
+            ("name: 2024", "put the name into quotes"),
+        ] {
+            let error = parse("f", None, text).expect_err(text).error_text().expect("a text");
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn text_that_looks_like_another_type_survives_an_export() {
+        let texts = [
+            "01234", "1.10", "12e3", "0x1F", "0o7", "1_000", "+49", ".5", "no", "~", "", "* * *", "@daily",
+            "***",
+        ];
+        let lines = ["a\n b\n\n", " a\nb", "a\r\nb", "---\n", "a: b # c", &"word ".repeat(40)];
+        let task = json!({ "name": "a", "texts": texts, "lines": lines, "keys": { "<<": { "a": 1 }, "01": 1, "1": 2, "null": 3 } });
+        assert_eq!(parse("f", None, &to_yaml(&task).expect("a text")).expect("valid")[0].task, task);
+    }
+
+    #[test]
     fn errors_name_their_location() {
         let error =
             |kind, text: &str| parse("f", kind, text).expect_err("wrong").error_text().expect("a text");
@@ -249,11 +382,12 @@ mod tests {
         };
         write("b.yaml", "name: second\n");
         write("a/one.json", r#"{"name": "first"}"#);
+        write("tasks.TOML", "[[tasks]]\nname = \"third\"");
         write("README.md", "no task");
         write(".hidden/x.yaml", "name: never\n");
         let read = || read_all(&[directory.path().to_path_buf()]);
-        let found: Vec<String> = read().expect("valid").into_iter().map(|found| found.name).collect();
-        assert_eq!(found, ["first", "second"]);
+        let found: Vec<String> = read().expect("valid").tasks.into_iter().map(|found| found.name).collect();
+        assert_eq!(found, ["first", "second", "third"]);
         write("c.yml", "name: first\n");
         let message = read().expect_err("twice").to_string();
         assert!(message.contains("two tasks `first`") && message.contains("c.yml"), "{message}");

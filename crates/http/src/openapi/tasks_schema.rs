@@ -7,13 +7,22 @@ use serde_json::{Value, json};
 const COMPONENTS: &str = "#/components/schemas/";
 /// The schema name of a task definition.
 const TASK: &str = "TaskDefinition";
+/// The top-level lists of settings, with the schema name of each one's request body.
+const SETTINGS: [(&str, &str); 5] = [
+    ("calendars", "CalendarDefinition"),
+    ("pools", "PoolCapacity"),
+    ("limits", "LimitCapacity"),
+    ("notifications", "NotificationDefinition"),
+    ("alerts", "AlertDefinition"),
+];
 
-/// The schema: a file holds one task, a list, or a list under `tasks`.
+/// The schema: a file holds one task, a list of tasks, or lists under `tasks` and the keys of the settings.
 #[must_use]
 pub fn tasks_schema() -> Value {
     let document: Value = serde_json::from_str(&super::served()).unwrap_or_default();
     let schemas = &document["components"]["schemas"];
     let mut pending = vec![TASK.to_owned()];
+    pending.extend(SETTINGS.map(|(_, name)| name.to_owned()));
     let mut found = BTreeSet::new();
     let mut definitions = serde_json::Map::new();
     while let Some(name) = pending.pop() {
@@ -25,10 +34,28 @@ pub fn tasks_schema() -> Value {
     }
     let task = json!({ "$ref": format!("#/$defs/{TASK}") });
     let list = json!({ "type": "array", "items": task });
+    let extensions = json!({ "^(x-|\\$schema$)": {} });
+    let mut lists = json!({ "tasks": list });
+    let mut definitions = Value::from(definitions);
+    definitions[TASK]["patternProperties"] = extensions.clone();
+    for (key, name) in SETTINGS {
+        // A file has the path parameters of the request among the fields of its body.
+        let setting = &mut definitions[name];
+        let mut required = setting["required"].as_array().cloned().unwrap_or_default();
+        setting["properties"]["name"] = json!({ "type": "string", "description": "The name." });
+        required.push("name".into());
+        if key == "limits" {
+            setting["properties"]["kind"] = json!({ "enum": ["label", "queue", "tenant"] });
+            required.push("kind".into());
+        }
+        setting["required"] = required.into();
+        lists[key] = json!({ "type": "array", "items": { "$ref": format!("#/$defs/{name}") } });
+    }
+    let lists = json!({ "type": "object", "properties": lists, "patternProperties": extensions, "additionalProperties": false });
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Escapement tasks",
-        "anyOf": [task, list, { "type": "object", "required": ["tasks"], "properties": { "tasks": list } }],
+        "anyOf": [task, list, lists],
         "$defs": definitions,
     })
 }
@@ -65,6 +92,8 @@ mod tests {
         let text = schema.to_string();
         assert!(!text.contains(COMPONENTS));
         assert!(schema["$defs"][TASK]["properties"]["trigger"].is_object());
+        assert_eq!(schema["$defs"]["LimitCapacity"]["required"], json!(["max_concurrent", "name", "kind"]));
+        assert!(schema["anyOf"][2]["properties"]["notifications"].is_object());
         for part in text.split("\"#/$defs/").skip(1) {
             let name = part.split('"').next().unwrap_or_default();
             assert!(schema["$defs"][name].is_object(), "{name}");
