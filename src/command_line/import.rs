@@ -1,47 +1,59 @@
 //! `import`: converts cron, systemd, Kubernetes and Dkron jobs to tasks, and prints or applies them.
 
-use std::collections::BTreeMap;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::{Args, Subcommand};
 use escapement_documents::import::{
-    Crontab, Imported, Unit, assign_names, crontab, dkron, kubernetes, search_terms, systemd,
+    Conversion, CronFormat, CronImport, Location, NoteKind, SourceFile, convert_dkron, convert_kubernetes,
+    convert_systemd, validate_task,
 };
-use escapement_formats::{text, yaml};
+use escapement_formats::text;
 use escapement_responses::received::Task;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::apply::{ApplyOptions, apply};
+use super::apply::apply_imported;
 use super::client::{Client, Request};
 use super::connection::ConnectionOptions;
 use super::failure::Failure;
-use super::manifest::{Manifest, print_tasks};
+use super::manifest::print_document;
+use super::notification::parse_label;
 use super::response::WithJson;
 use super::screen::{Screen, note};
 use super::table::visible;
-use super::with_client;
+use super::{system, with_client};
+
+const STANDARD_INPUT: &str = "-";
+const DOCUMENT_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 const CRONTAB_EXAMPLES: &str = "Examples:
   crontab -l | escapement import crontab - > tasks.yaml      review it, then: escapement apply -f tasks.yaml
   escapement import crontab /etc/crontab --apply
-  escapement import crontab /etc/cron.d/backup --timezone Europe/Berlin
+  escapement import crontab /etc/cron.d --timezone Europe/Berlin --strict
+  escapement import crontab /etc --prefix web1- --label host=web1     all of cron's files in /etc
 
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
 
 /// Import tasks from other schedulers
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
-    /// Import a user or system crontab
+    /// Import crontabs, cron.d, the scripts in cron.daily and its siblings, or an anacrontab
     #[command(after_long_help = CRONTAB_EXAMPLES)]
     Crontab {
         #[command(flatten)]
         source: Source,
         /// Each line has a user field, as in /etc/crontab; usually detected automatically
-        #[arg(long)]
+        #[arg(long, group = "layout")]
         system: bool,
+        /// No line has a user field
+        #[arg(long, group = "layout")]
+        no_system: bool,
+        /// The input is an anacrontab; detected if the file has that name
+        #[arg(long, group = "layout")]
+        anacron: bool,
     },
-    /// Import the systemd timers in a directory, with their services
+    /// Import systemd timers, with their services
     Systemd(Source),
     /// Import Kubernetes CronJobs from YAML
     Kubernetes(Source),
@@ -52,12 +64,21 @@ pub(super) enum ImportCommand {
 /// The input, and what to do with it.
 #[derive(Debug, Args)]
 pub(super) struct Source {
-    /// The file to import (for systemd, the directory); - for standard input
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    /// The files or directories to import; - for standard input, except for systemd
+    #[arg(value_name = "FILE", required = true)]
+    file: Vec<PathBuf>,
     /// Time zone for schedules that specify none [default: this machine's]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
+    /// Add this label to every task, such as host=web1; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
+    label: Vec<(String, String)>,
+    /// Put this text before every task's name, such as web1-
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// Fail without printing or changing any task if something cannot be converted
+    #[arg(long)]
+    strict: bool,
     /// Create or update the tasks instead of printing them
     #[arg(long)]
     apply: bool,
@@ -76,93 +97,215 @@ impl ImportCommand {
         }
     }
 
-    fn read(&self, zone: &str) -> Result<Imported, Failure> {
-        let source = self.source();
-        Ok(match self {
-            Self::Crontab { system, .. } => {
-                let file = source.file.display().to_string();
-                let is_of_system = *system
-                    || source.file.starts_with("/etc/cron.d")
-                    || source.file == Path::new("/etc/crontab");
-                let named = if file == "-" { "crontab" } else { &file };
-                crontab(&source.text()?, &Crontab { source: named, zone, is_of_system })
+    fn convert(&self, zone: &str) -> Result<Conversion, Failure> {
+        let paths = &self.source().file;
+        match *self {
+            Self::Crontab { system, no_system, anacron, .. } => {
+                let formats = [
+                    (system, CronFormat::System),
+                    (no_system, CronFormat::User),
+                    (anacron, CronFormat::Anacron),
+                ];
+                let format = formats.into_iter().find_map(|(is_given, format)| is_given.then_some(format));
+                let mut import = CronImport::new(zone, format);
+                for path in paths {
+                    if path == Path::new(STANDARD_INPUT) {
+                        let mut bytes = Vec::new();
+                        io::stdin()
+                            .read_to_end(&mut bytes)
+                            .map_err(|error| Failure::file("read", path, &error))?;
+                        import.add_bytes("crontab", &bytes);
+                    } else {
+                        import.add_path(path);
+                    }
+                }
+                Ok(import.finish())
             }
-            Self::Systemd(_) => systemd(&source.units()?, zone),
-            Self::Kubernetes(_) => kubernetes(&source.documents()?, zone),
-            Self::Dkron(_) => dkron(&source.documents()?, zone),
-        })
+            Self::Systemd(_) => {
+                let mut conversion = Conversion::default();
+                for path in paths {
+                    match convert_systemd(path, zone) {
+                        Ok(converted) => conversion.append(converted),
+                        Err(error) => report_unreadable(path, &error, &mut conversion),
+                    }
+                }
+                Ok(conversion)
+            }
+            Self::Kubernetes(_) => Ok(convert_documents(paths, zone, convert_kubernetes)),
+            Self::Dkron(_) => Ok(convert_documents(paths, zone, convert_dkron)),
+        }
     }
 
     pub(super) fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let source = self.source();
         let zone = source.timezone.as_deref().unwrap_or(screen.zone.name());
-        let Imported { mut tasks, notes } = self.read(zone)?;
-        notes.iter().for_each(|message| note(&format!("note: {message}")));
-        if tasks.is_empty() {
-            return Err(Failure::stopped(format!("there is no job to import in {}", source.file.display())));
+        let prefix = source.prefix.as_deref().unwrap_or_default();
+        source.check_options(zone, prefix)?;
+        let mut conversion = self.convert(zone)?;
+        conversion.add_prefix(prefix);
+        for task in &mut conversion.tasks {
+            source.add_labels(&mut task.definition);
+        }
+        conversion.remove_invalid(system::now());
+        source.report_notes(&mut conversion)?;
+        if conversion.tasks.is_empty() {
+            return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
         }
         if !source.apply {
-            return print_tasks(&tasks, screen);
+            let users = Vec::from_iter(conversion.users()).join(", ");
+            if !users.is_empty() {
+                note(&visible(&format!("note: execution.process_users must allow these users: {users}")));
+            }
+            let tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
+            return print_document(&tasks, &conversion.notifications, screen);
         }
-        // Jobs of the other schedulers have their own names. Names for crontab jobs are generated here.
-        if matches!(self, Self::Crontab { .. }) {
-            let present =
-                with_client(connection, async |client| similarly_named_tasks(&tasks, &client).await)?;
-            assign_names(&mut tasks, &present)
-                .iter()
-                .for_each(|message| note(&format!("note: {}", visible(message))));
-        }
-        let source_name = source.file.display().to_string();
-        let manifests = tasks.into_iter().map(|task| {
-            let name = task["name"].as_str().unwrap_or_default().to_owned();
-            Manifest { source: source_name.clone(), name, task }
-        });
-        let manifests = manifests.collect();
-        let options = ApplyOptions { dry_run: source.dry_run, prune: None };
-        with_client(connection, async |client| apply(manifests, &options, &client, screen).await)
+        with_client(connection, async |client| {
+            let present = present_tasks(&client).await?;
+            if matches!(self, Self::Crontab { .. }) {
+                conversion.match_by_command(&present, prefix);
+            } else {
+                conversion.match_by_name(&present, prefix);
+            }
+            source.report_notes(&mut conversion)?;
+            source.apply_conversion(conversion, &client, screen).await
+        })
     }
 }
 
-/// Existing tasks that may be the same as imported ones, or whose names may collide with theirs.
-async fn similarly_named_tasks(tasks: &[Value], client: &Client) -> Result<Vec<Value>, Failure> {
-    let mut found = BTreeMap::new();
-    for term in search_terms(tasks) {
-        let request = Request::get(["api", "scheduled-tasks", ""]).query("search", Some(&term));
-        let similar: Vec<WithJson<Task>> = client.fetch_all(&request).await?;
-        found.extend(similar.into_iter().map(|task| (task.id.clone(), task.json)));
-    }
-    Ok(found.into_values().collect())
+/// All tasks are listed, because the task of a cron job may have any name.
+async fn present_tasks(client: &Client) -> Result<Vec<Value>, Failure> {
+    let tasks: Vec<WithJson<Task>> = client.fetch_all(&Request::get(["api", "scheduled-tasks", ""])).await?;
+    Ok(tasks.into_iter().map(|task| task.json).collect())
 }
 
 impl Source {
-    fn text(&self) -> Result<String, Failure> {
-        let read = if self.file == Path::new("-") {
+    fn name(&self) -> String {
+        match &self.file[..] {
+            [path] => path.display().to_string(),
+            _ => "the given files".to_owned(),
+        }
+    }
+
+    fn add_labels(&self, task: &mut Value) {
+        for (name, value) in &self.label {
+            task["labels"][name] = json!(value);
+        }
+    }
+
+    /// Rejects options that would invalidate every task, with one error instead of a note for each job.
+    fn check_options(&self, zone: &str, prefix: &str) -> Result<(), Failure> {
+        let mut task = json!({
+            "name": format!("{prefix}job"),
+            "trigger": { "type": "cron", "expression": "@daily", "timezone": zone },
+            "action": { "type": "process", "shell": "true" },
+        });
+        self.add_labels(&mut task);
+        validate_task(&task, system::now()).map_err(|reason| {
+            let reason = reason.replace("/trigger/timezone:", "--timezone:").replace("/name:", "--prefix:");
+            Failure::stopped(visible(&reason.replace("/labels/", "--label ").replace("/labels:", "--label:")))
+        })
+    }
+
+    /// A caller who may create tasks but not notifications still gets the tasks.
+    async fn apply_conversion(
+        &self,
+        conversion: Conversion,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let mut tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
+        let may_fall_back = !self.strict && !conversion.notifications.is_empty();
+        let name = self.name();
+        match apply_imported(&name, tasks.clone(), conversion.notifications, self.dry_run, client, screen)
+            .await
+        {
+            Err(Failure::Refused(problem)) if problem.status == 403 && may_fall_back => {
+                note(&visible(&format!("warning: continuing without notifications: {}", problem.reason())));
+                for fields in tasks.iter_mut().filter_map(Value::as_object_mut) {
+                    fields.remove("notify");
+                }
+                apply_imported(&name, tasks, Vec::new(), self.dry_run, client, screen).await
+            }
+            result => result,
+        }
+    }
+
+    /// Prints and removes the notes. With `--strict`, fails if something was not converted.
+    fn report_notes(&self, conversion: &mut Conversion) -> Result<(), Failure> {
+        let mut warnings = 0;
+        for remark in conversion.notes.drain(..) {
+            let is_warning = remark.kind == NoteKind::NotConverted;
+            warnings += usize::from(is_warning);
+            note(&visible(&format!("{}: {remark}", if is_warning { "warning" } else { "note" })));
+        }
+        if !self.strict || warnings == 0 {
+            return Ok(());
+        }
+        let counted =
+            if warnings == 1 { "is 1 warning".to_owned() } else { format!("are {warnings} warnings") };
+        Err(Failure::stopped(format!("nothing was imported: there {counted}, and --strict allows none"))
+            .advise("change the input, or import without --strict and complete the tasks"))
+    }
+}
+
+fn convert_documents(
+    paths: &[PathBuf],
+    zone: &str,
+    convert: fn(&[SourceFile], &str) -> Conversion,
+) -> Conversion {
+    let mut conversion = Conversion::default();
+    let mut files = Vec::new();
+    for path in paths {
+        read_documents(path, &mut files, &mut conversion);
+    }
+    conversion.append(convert(&files, zone));
+    conversion
+}
+
+/// Reads a file, or the YAML and JSON files below a directory.
+fn read_documents(path: &Path, files: &mut Vec<SourceFile>, conversion: &mut Conversion) {
+    let is_input = path == Path::new(STANDARD_INPUT);
+    if is_input || !path.is_dir() {
+        let name = if is_input { "standard input".to_owned() } else { path.display().to_string() };
+        if files.iter().any(|file| file.path == name) {
+            return;
+        }
+        match if is_input {
             text::read(io::stdin().lock())
         } else {
-            fs::File::open(&self.file).and_then(text::read)
-        };
-        read.map_err(|error| Failure::file("read", &self.file, &error))
-    }
-
-    fn documents(&self) -> Result<Vec<Value>, Failure> {
-        let file = self.file.display();
-        yaml::read(&self.text()?).map_err(|error| Failure::stopped(format!("{file} is not YAML: {error}")))
-    }
-
-    /// The timers and services of a directory.
-    fn units(&self) -> Result<Vec<Unit>, Failure> {
-        let unreadable = |error: io::Error| Failure::file("read", &self.file, &error);
-        let mut units = Vec::new();
-        for entry in fs::read_dir(&self.file).map_err(unreadable)? {
-            let path = entry.map_err(unreadable)?.path();
-            let is_unit = path.extension().is_some_and(|kind| kind == "timer" || kind == "service");
-            if let (true, Some(name)) = (is_unit, path.file_name()) {
-                let text = fs::File::open(&path).and_then(text::read);
-                let text = text.map_err(|error| Failure::file("read", &path, &error))?;
-                units.push(Unit { name: name.to_string_lossy().into_owned(), text });
-            }
+            fs::File::open(path).and_then(text::read)
+        } {
+            Ok(text) => files.push(SourceFile { path: name, text }),
+            Err(error) => report_unreadable(path, &error, conversion),
         }
-        units.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(units)
+        return;
     }
+    let entries =
+        fs::read_dir(path).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    let mut entries: Vec<PathBuf> = match entries {
+        Ok(entries) => entries,
+        Err(error) => return report_unreadable(path, &error, conversion),
+    };
+    entries.retain(|entry| entry.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b".")));
+    entries.sort();
+    for entry in entries {
+        let extension = entry.extension().unwrap_or_default();
+        let is_document = DOCUMENT_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known));
+        // A link to a directory could form a loop, and reading a pipe could block.
+        let is_wanted = if entry.is_dir() {
+            !entry.is_symlink()
+        } else {
+            is_document && (entry.is_file() || !entry.exists())
+        };
+        if is_wanted {
+            read_documents(&entry, files, conversion);
+        } else {
+            conversion
+                .advise(&Location::file(entry.display().to_string()), "skipped: not a YAML or JSON file");
+        }
+    }
+}
+
+fn report_unreadable(path: &Path, error: &io::Error, conversion: &mut Conversion) {
+    conversion.not_converted(&Location::file(path.display().to_string()), format!("cannot be read: {error}"));
 }

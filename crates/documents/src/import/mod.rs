@@ -1,28 +1,41 @@
 //! Converts jobs of other schedulers to tasks with the same behaviour, and reports what cannot be converted.
 //!
-//! One file per format. Invariant: nothing is skipped silently. Does not contain: storing the definitions.
+//! Invariant: nothing is skipped silently. Does not contain: storing the definitions.
 
+mod anacrontab;
 mod calendar_event;
 mod conversion;
 mod crontab;
+mod crontab_environment;
+mod crontab_files;
+mod crontab_scripts;
+mod crontab_shell;
+mod crontab_syntax;
+#[cfg(test)]
+mod crontab_tests;
 mod dkron;
+mod job_fields;
 mod kubernetes;
 mod naming;
+mod recognition;
+mod robfig;
+mod source_tree;
+mod source_yaml;
 mod systemd;
+mod validation;
 
-use std::collections::BTreeSet;
-
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, SourceFile};
-pub use self::crontab::Crontab;
-pub use self::crontab::crontab;
-pub use self::dkron::dkron;
-pub use self::kubernetes::kubernetes;
-pub use self::naming::assign_names;
-pub use self::naming::search_terms;
+pub use self::crontab::{CronFormat, Crontab, crontab};
+pub use self::crontab_files::CronImport;
+pub use self::dkron::{convert_dkron, dkron};
+pub use self::kubernetes::{convert_kubernetes, kubernetes};
+pub use self::recognition::{assign_names, search_terms};
 pub use self::systemd::Unit;
+pub use self::systemd::convert_systemd;
 pub use self::systemd::systemd;
+pub use self::validation::validate_task;
 
 /// The timeout for jobs without a time limit: the longest that a task allows.
 const UNLIMITED: &str = "7d";
@@ -34,22 +47,6 @@ pub struct Imported {
     pub tasks: Vec<Value>,
     /// Warnings about anything that was not imported or needs review, each with its location.
     pub notes: Vec<String>,
-}
-
-impl Imported {
-    /// Adds a task under a unique name.
-    fn add(&mut self, mut task: Value) {
-        let taken: BTreeSet<&str> = self.tasks.iter().filter_map(|task| task["name"].as_str()).collect();
-        let name = task["name"].as_str().unwrap_or_default().to_owned();
-        let numbered = (2..).map(|number| format!("{name}-{number}"));
-        let free = std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name.as_str()));
-        task["name"] = json!(free);
-        self.tasks.push(task);
-    }
-
-    fn note(&mut self, place: impl std::fmt::Display, note: impl std::fmt::Display) {
-        self.notes.push(format!("{place}: {note}"));
-    }
 }
 
 /// Sets a task field unless the value is null or empty.

@@ -1,140 +1,274 @@
-//! Generates names for crontab jobs.
+//! Generates names for cron jobs from the program that does their work.
 //!
-//! Invariant: an imported job replaces a task only if that task runs the same command as the same user.
+//! Arguments may hold credentials, so a name only uses file names, host names and subcommands.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use super::crontab_shell::{base_name, simple_commands};
 
-/// Skipped when naming a job: the command after it provides the name.
-const CD: &str = "cd";
+const NAME_CHARS_MAX: usize = 60;
+/// How deeply `sh -c` and its like are followed.
+const NESTING_MAX: usize = 4;
+const FALLBACK: &str = "job";
+const KEYWORDS: &str = "! { } if then elif else fi while until do done esac";
+/// Commands that only test or prepare something.
+const GUARDS: &str = ". : [ [[ case cd exit export false for hash mountpoint on_ac_power pgrep pidof ps read set \
+                      source systemd-detect-virt test trap true type ulimit umask unset wait which";
+/// Commands that name a job only if it has no other.
+const MINOR: &str = "awk cat cut date echo egrep expr grep gzip head logger mkdir ping printf sed sort tail \
+                     tee touch tr ts wc xargs";
+const INTERPRETERS: &str = "ash bash dash java ksh lua node nodejs perl php php-cgi php-cli pwsh python ruby \
+                            Rscript sh tclsh zsh";
+/// Programs whose first argument says what they do.
+const MULTIPLEXERS: &str = "apt apt-get artisan borg cake composer console docker drush git make manage.py npm \
+                            occ podman rails rake rclone restic service systemctl wp yarn yii";
 
-/// Names a command after its program, without the directory.
-pub(super) fn name_of(command: &str) -> String {
-    let is_setting = |word: &&str| word.contains('=') && !word.starts_with(['/', '.']);
-    let steps = command.split(['&', ';', '|', '(']);
-    let mut programs = steps.filter_map(|step| step.split_whitespace().find(|word| !is_setting(word)));
-    let program = programs.find(|program| !matches!(*program, CD | "exit")).unwrap_or("job");
-    let base = program.rsplit('/').next().unwrap_or(program);
-    let name: String = base.chars().filter(|char| char.is_alphanumeric() || "-_.".contains(*char)).collect();
-    if name.is_empty() { "job".into() } else { name }
+/// A program that runs the command in its arguments.
+struct Wrapper {
+    programs: &'static str,
+    options_with_value: &'static str,
+    /// The number of arguments before the command.
+    operands: usize,
 }
 
-/// Returns search terms for existing tasks that may be these jobs or may conflict with their names.
-pub fn search_terms(tasks: &[Value]) -> BTreeSet<String> {
-    let stems = tasks.iter().map(|task| stem(name(task)));
-    // A cluster may hold the job under the first word of its command.
-    let changes_directory =
-        tasks.iter().any(|task| job(task).0.is_some_and(|line| line.starts_with("cd; cd")));
-    stems.chain(changes_directory.then_some(CD)).map(str::to_owned).collect()
+const WRAPPERS: [Wrapper; 9] = [
+    Wrapper {
+        programs: "busybox chronic command cronic exec nocache nohup run-one setsid",
+        options_with_value: "",
+        operands: 0,
+    },
+    Wrapper { programs: "nice ionice stdbuf", options_with_value: "-n -c -i -o -e --class", operands: 0 },
+    Wrapper { programs: "env time", options_with_value: "-u -C -f -o", operands: 0 },
+    Wrapper { programs: "sudo doas runuser systemd-cat", options_with_value: "-u -g -t -p", operands: 0 },
+    Wrapper { programs: "flock", options_with_value: "-w -E --wait --timeout", operands: 1 },
+    Wrapper { programs: "timeout", options_with_value: "-k -s --kill-after --signal", operands: 1 },
+    Wrapper { programs: "su", options_with_value: "-s --shell", operands: 1 },
+    Wrapper { programs: "chroot chrt envdir setlock setuidgid taskset", options_with_value: "", operands: 1 },
+    // The operand is `exec` or `run`.
+    Wrapper { programs: "bundle pipenv poetry uv", options_with_value: "", operands: 1 },
+];
+
+fn is_among(word: &str, list: &str) -> bool {
+    list.split_whitespace().any(|listed| listed == word)
 }
 
-/// Gives each job the name of its existing task, or else an unused name. Returns notes for the user.
-pub fn assign_names(tasks: &mut [Value], present: &[Value]) -> Vec<String> {
-    let mut notes = Vec::new();
-    let mut unclaimed = present.iter().collect::<Vec<_>>();
-    let mut new: Vec<usize> = (0..tasks.len()).collect();
-    // Among lines with the same command, those with an unchanged schedule are matched first.
-    for is_strict in [true, false] {
-        new.retain(|&place| {
-            let task = &mut tasks[place];
-            let fits =
-                |other: &&Value| job(other) == job(task) && (!is_strict || schedule(other) == schedule(task));
-            let Some(found) = unclaimed.iter().position(fits) else { return true };
-            let same = unclaimed.remove(found);
-            if !is_strict {
-                let name = name(same);
-                let old = schedule(same);
-                let new = schedule(task);
-                notes.push(format!(
-                    "`{name}` runs the same command: its schedule `{old}` is replaced by `{new}`"
-                ));
+/// The preferred name of a job.
+#[derive(Clone, Debug)]
+pub(super) struct JobName {
+    base: String,
+    /// Added if another job has the same base.
+    subcommand: Option<String>,
+}
+
+impl JobName {
+    pub(super) fn exact(name: &str) -> Self {
+        Self::new(name).unwrap_or_else(|| Self { base: FALLBACK.to_owned(), subcommand: None })
+    }
+
+    pub(super) fn of_command(line: &str) -> Self {
+        name_of_line(line, 0).unwrap_or_else(|| Self::exact(FALLBACK))
+    }
+
+    fn new(text: &str) -> Option<Self> {
+        let allowed = text.chars().filter(|char| char.is_alphanumeric() || "-_.:".contains(*char));
+        let name: String =
+            allowed.map(|char| if char == ':' { '-' } else { char }).take(NAME_CHARS_MAX).collect();
+        let base = name.trim_matches(['.', '-']).to_owned();
+        (!base.is_empty()).then_some(Self { base, subcommand: None })
+    }
+
+    /// Puts the name of the job's file in `cron.d` in front, unless the two names resemble each other.
+    pub(super) fn qualify(&mut self, file: &str) {
+        let package = file.split(['-', '_']).next().unwrap_or(file);
+        let package = package.trim_end_matches(|char: char| char.is_ascii_digit());
+        if self.base == FALLBACK {
+            self.base = Self::exact(file).base;
+        } else if package.is_empty() || !self.base.starts_with(package) {
+            self.base = Self::exact(&format!("{file}-{}", self.base)).base;
+        }
+    }
+
+    /// Returns a unique name for each job.
+    pub(super) fn distinguish(names: &[&Self]) -> Vec<String> {
+        let mut variants: BTreeMap<&str, BTreeSet<&Option<String>>> = BTreeMap::new();
+        for name in names {
+            variants.entry(&name.base).or_default().insert(&name.subcommand);
+        }
+        let mut unique = UniqueNames::default();
+        let name = |name: &&Self| match &name.subcommand {
+            Some(subcommand) if variants[name.base.as_str()].len() > 1 => {
+                unique.take(&format!("{}-{subcommand}", name.base))
             }
-            task["name"] = same["name"].clone();
-            false
-        });
+            _ => unique.take(&name.base),
+        };
+        names.iter().map(name).collect()
     }
-    let mut taken: BTreeSet<String> = present.iter().map(|task| name(task).to_owned()).collect();
-    for place in new {
-        let wanted = name(&tasks[place]).to_owned();
-        let mut free = wanted.clone();
-        let mut number = 1;
-        while !taken.insert(free.clone()) {
-            number += 1;
-            free = format!("{}-{number}", stem(&wanted));
-        }
-        if unclaimed.iter().any(|other| name(other) == wanted) {
-            notes.push(format!(
-                "a task `{wanted}` with another command exists and is kept, so this job is named `{free}`; \
-                 if it replaces that task: escapement task delete {wanted}"
-            ));
-        }
-        tasks[place]["name"] = json!(free);
-    }
-    notes
 }
 
-fn name(task: &Value) -> &str {
-    task["name"].as_str().unwrap_or_default()
+fn name_of_line(line: &str, depth: usize) -> Option<JobName> {
+    if depth > NESTING_MAX {
+        return None;
+    }
+    let commands = simple_commands(line);
+    let names = commands.iter().filter_map(|command| name_of_words(&command.words, depth));
+    let is_minor = |name: &str| is_among(name, MINOR) || is_among(name, INTERPRETERS);
+    names.min_by_key(|name| (name.base == "sleep", is_minor(&name.base)))
+}
+
+fn name_of_words(mut words: &[String], depth: usize) -> Option<JobName> {
+    loop {
+        let (first, arguments) = words.split_first()?;
+        let program = base_name(first);
+        let is_assignment = first.split_once('=').is_some_and(|(name, _)| !name.contains('/'));
+        let is_lookup = program == "command" && arguments.first().is_some_and(|option| option == "-v");
+        if is_assignment || is_among(first, KEYWORDS) {
+            words = arguments;
+        } else if is_lookup || is_among(program, GUARDS) {
+            return None;
+        } else if let Some(wrapper) = WRAPPERS.iter().find(|wrapper| is_among(program, wrapper.programs)) {
+            words = skip_options(arguments, wrapper.options_with_value);
+            if words.first().is_none_or(|word| word != "-c") {
+                words = skip_options(words.get(wrapper.operands..)?, wrapper.options_with_value);
+            }
+            if let [option, line, ..] = words
+                && option == "-c"
+            {
+                return name_of_line(line, depth + 1);
+            }
+        } else {
+            let unversioned = program.trim_end_matches(|char: char| char.is_ascii_digit() || char == '.');
+            if !is_among(unversioned, INTERPRETERS) {
+                return name_of_program(program, arguments);
+            }
+            let is_shell = unversioned.ends_with("sh");
+            let is_inline = |word: &String| match unversioned {
+                _ if is_shell => word.starts_with('-') && !word.starts_with("--") && word.ends_with('c'),
+                "python" => word == "-c",
+                "php" => word == "-r",
+                _ => matches!(word.as_str(), "-e" | "-E"),
+            };
+            let mut options = arguments.iter().take_while(|word| word.starts_with('-'));
+            match options.position(is_inline) {
+                Some(index) if is_shell => return name_of_line(arguments.get(index + 1)?, depth + 1),
+                Some(_) => return JobName::new(unversioned),
+                None => {}
+            }
+            words = skip_options(arguments, "-c -d -cp -classpath -I -W -o");
+            if words.is_empty() {
+                return JobName::new(unversioned);
+            }
+        }
+    }
+}
+
+/// Stops at `-c`, which introduces a command line, unless that is among `options_with_value`.
+fn skip_options<'a>(mut words: &'a [String], options_with_value: &str) -> &'a [String] {
+    while let Some(option) = words.first().filter(|word| word.starts_with('-')) {
+        let has_value = is_among(option, options_with_value);
+        if option == "-c" && !has_value {
+            break;
+        }
+        words = words.get(1 + usize::from(has_value)..).unwrap_or_default();
+    }
+    words
+}
+
+fn name_of_program(program: &str, arguments: &[String]) -> Option<JobName> {
+    let is_subcommand = |word: &&String| {
+        word.starts_with(|first: char| first.is_ascii_lowercase())
+            && word.chars().all(|char| char.is_ascii_lowercase() || "-_:".contains(char))
+    };
+    let subcommand = arguments.first().filter(is_subcommand).filter(|_| !is_among(program, MINOR));
+    let detail = match program {
+        "curl" | "wget" => arguments.iter().find_map(|word| host(word)),
+        "run-parts" => arguments.last().map(|directory| base_name(directory)),
+        "find" => arguments.first().map(|directory| base_name(directory)).filter(|name| !name.contains('$')),
+        _ if is_among(program, MULTIPLEXERS) => subcommand.map(String::as_str),
+        _ => None,
+    };
+    if let Some(detail) = detail {
+        return JobName::new(&format!("{program}-{detail}"));
+    }
+    let program = if program.starts_with('$') { program.to_lowercase() } else { program.to_owned() };
+    let subcommand = subcommand.and_then(|word| JobName::new(word)).map(|name| name.base);
+    Some(JobName { subcommand, ..JobName::new(&program)? })
+}
+
+fn host(url: &str) -> Option<&str> {
+    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
+    rest.split(['/', '?', '#']).next()?.rsplit('@').next()?.split(':').next()
+}
+
+/// Hands out names, with a number after those that are taken.
+#[derive(Debug, Default)]
+pub(super) struct UniqueNames {
+    taken: BTreeSet<String>,
+    last_numbers: BTreeMap<String, usize>,
+}
+
+impl UniqueNames {
+    pub(super) fn besides<'a>(taken: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { taken: taken.into_iter().map(str::to_owned).collect(), last_numbers: BTreeMap::new() }
+    }
+
+    pub(super) fn take(&mut self, wanted: &str) -> String {
+        let mut name = wanted.to_owned();
+        while !self.taken.insert(name.clone()) {
+            let number = self.last_numbers.entry(stem(wanted).to_owned()).or_insert(1);
+            *number += 1;
+            name = format!("{}-{number}", stem(wanted));
+        }
+        name
+    }
 }
 
 /// Strips the numeric suffix that disambiguates equal names.
-fn stem(name: &str) -> &str {
+pub(super) fn stem(name: &str) -> &str {
     let numbered =
         name.rsplit_once('-').filter(|(stem, number)| !stem.is_empty() && number.parse::<u32>().is_ok());
     numbered.map_or(name, |(stem, _)| stem)
-}
-
-/// The command line, its stdin and its user. The API returns `shell` as the shell's second argument.
-fn job(task: &Value) -> (Option<&str>, Option<&str>, Option<&str>) {
-    let action = &task["action"];
-    let line = action["shell"].as_str().or_else(|| action["args"][1].as_str());
-    (line, action["stdin"].as_str(), action["user"].as_str())
-}
-
-fn schedule(task: &Value) -> &str {
-    let trigger = &task["trigger"];
-    trigger["expression"].as_str().or_else(|| trigger["type"].as_str()).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    type Job<'a> = (&'a str, &'a str, &'a str);
-
-    /// Returns the names that jobs get given the existing tasks, and the number of notes.
-    fn named(jobs: &[Job<'_>], present: &[Job<'_>]) -> (String, usize) {
-        let task = |name: &str, schedule: &str, action: Value| json!({ "name": name, "trigger": { "expression": schedule }, "action": action });
-        let mut jobs: Vec<Value> =
-            jobs.iter().map(|job| task(job.0, job.1, json!({ "shell": job.2 }))).collect();
-        let present: Vec<Value> = present
-            .iter()
-            .map(|job| task(job.0, job.1, json!({ "args": ["-c", job.2], "user": null })))
-            .collect();
-        let notes = assign_names(&mut jobs, &present);
-        (jobs.iter().map(name).collect::<Vec<_>>().join(" "), notes.len())
-    }
-
-    #[test]
-    fn a_job_replaces_only_the_task_with_its_command() {
-        let present = [("echo", "1", "echo one"), ("echo-3", "5", "echo two")];
-        assert_eq!(named(&[("echo", "7", "echo three")], &present), ("echo-2".into(), 1));
-        assert_eq!(named(&[("echo", "5", "echo two")], &present), ("echo-3".into(), 0));
-        assert_eq!(named(&[("echo", "6", "echo two")], &present), ("echo-3".into(), 1));
-        let grown = [("echo", "0", "echo one"), ("echo-2", "1", "echo one")];
-        assert_eq!(named(&grown, &present), ("echo-2 echo".into(), 0));
-    }
-
     #[test]
     fn a_command_is_named_after_the_program_that_does_the_work() {
         for (command, expected) in [
-            ("cd / && run-parts --report /etc/cron.hourly", "run-parts"),
+            ("cd / && run-parts --report /etc/cron.hourly", "run-parts-cron.hourly"),
             ("(cd /srv || exit; A=1 ./sync.sh) > log 2>&1", "sync.sh"),
             ("/usr/bin/backup --all | mail x", "backup"),
+            ("test -x /opt/rotate && /opt/rotate", "rotate"),
+            ("if [ -x /opt/a ]; then nice -n 10 ionice -c 3 /opt/prune; fi", "prune"),
+            ("command -v collect > /dev/null && collect 1", "collect"),
+            ("perl -e 'sleep 9' && renew -q", "renew"),
+            (". $HOME/.profile; /bin/echo hi", "echo"),
+            ("dir=$(cat /a | tail -1); date; tidy \"$dir\"", "tidy"),
+            ("flock -w 5 /run/a.lock timeout -k 1 5m env A=b python3.11 -u /opt/invoice.py", "invoice.py"),
+            ("flock -n /run/a.lock -c 'cd /a && bash -lc \"./report\"'", "report"),
+            ("su - app -c '/opt/mailer'", "mailer"),
+            ("sudo -u app php -d a=b artisan schedule:run", "artisan-schedule-run"),
+            ("bundle exec rake db:sweep", "rake-db-sweep"),
+            ("java -Xmx1g -jar /opt/billing.jar", "billing.jar"),
+            ("curl -fsS https://me:secret@example.com:8443/token?key=1", "curl-example.com"),
+            ("$BACKUP --all", "backup"),
+            ("sleep 5; echo a", "echo"),
+            ("/bin/sleep 60", "sleep"),
             ("cd /tmp", "job"),
+            ("..", "job"),
         ] {
-            assert_eq!(name_of(command), expected);
+            assert_eq!(JobName::of_command(command).base, expected, "{command}");
         }
+    }
+
+    #[test]
+    fn equal_names_are_distinguished_by_subcommand_and_then_by_number() {
+        let names =
+            ["lists notify", "lists digests", "sync all", "sync all", "sync-2"].map(JobName::of_command);
+        assert_eq!(
+            JobName::distinguish(&names.each_ref()),
+            ["lists-notify", "lists-digests", "sync", "sync-2", "sync-3"]
+        );
     }
 }

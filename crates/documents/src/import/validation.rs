@@ -1,0 +1,129 @@
+//! Validates converted tasks as a node would, so that `apply` accepts whatever an import writes.
+//!
+//! Does not contain: checks that depend on a cluster, such as its allowed programs and users.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use escapement_domain::identifier::TaskId;
+use escapement_domain::timestamp::Timestamp;
+use escapement_executor::{ProcessRules, ProcessUsers, ProgramUser};
+use escapement_formats::json::{self, ValidationError};
+use serde_json::Value;
+
+use super::Conversion;
+use super::recognition::name;
+use crate::tasks::{
+    ProgramsOffered, Purpose, TaskNames, ValidationContext, check_among, no_occurrence_error,
+};
+
+const TENANT: &str = "import";
+
+impl Conversion {
+    /// Replaces each task that a node would reject with a note, and likewise the tasks that run after it.
+    pub fn remove_invalid(&mut self, now: Timestamp) {
+        let mut removed = BTreeSet::new();
+        for task in mem::take(&mut self.tasks) {
+            match validate_task(&task.definition, now) {
+                Ok(()) => self.tasks.push(task),
+                Err(reason) => {
+                    let name = name(&task.definition);
+                    self.not_converted(&task.at, format!("`{name}` is not imported: {reason}"));
+                    removed.insert(name.to_owned());
+                }
+            }
+        }
+        while let Some(index) = self
+            .tasks
+            .iter()
+            .position(|task| predecessors(&task.definition).any(|name| removed.contains(name)))
+        {
+            let task = self.tasks.remove(index);
+            let name = name(&task.definition);
+            self.not_converted(&task.at, format!("`{name}` is not imported, because its predecessor is not"));
+            removed.insert(name.to_owned());
+        }
+        let notified = self.tasks.iter().filter_map(|task| task.definition["notify"].as_array()).flatten();
+        let notified: BTreeSet<&str> = notified.filter_map(Value::as_str).collect();
+        self.notifications.retain(|one| one["tasks"]["opt_in"] != true || notified.contains(name(one)));
+    }
+
+    /// The users that the tasks' programs run as.
+    #[must_use]
+    pub fn users(&self) -> BTreeSet<&str> {
+        self.tasks.iter().flat_map(|task| users(&task.definition)).collect()
+    }
+}
+
+/// Validates one task, assuming that its programs and users are allowed and that its predecessors exist.
+///
+/// # Errors
+/// The validation errors, each with its field.
+pub fn validate_task(task: &Value, now: Timestamp) -> Result<(), String> {
+    if matches!(name(task), "." | "..") {
+        return Err("/name: a name that is only dots cannot be part of a URL".to_owned());
+    }
+    let allowed = users(task).filter_map(ProgramUser::any).collect();
+    let users = ProcessUsers { by_tenant: BTreeMap::from([(TENANT.to_owned(), allowed)]), others: None };
+    let context = ValidationContext {
+        now,
+        purpose: Purpose::Create,
+        programs: &ProgramsOffered::Unknown,
+        tenant: TENANT,
+        rules: &ProcessRules { users, ..ProcessRules::default() },
+        manages_cluster: false,
+        audits: false,
+    };
+    let names: TaskNames =
+        predecessors(task).zip(1..).map(|(name, id)| (name.to_owned(), vec![TaskId(id)])).collect();
+    let text = task.to_string();
+    let node = json::parse(text.as_bytes()).map_err(|_| "the definition is nested too deeply")?;
+    let describe = |error: &ValidationError| match error.pointer.as_str() {
+        "" => error.detail.clone(),
+        pointer => format!("{pointer}: {}", error.detail),
+    };
+    let checked = check_among(node, "", &context, &names)
+        .map_err(|errors| errors.iter().map(describe).collect::<Vec<_>>().join("; "))?;
+    no_occurrence_error(&checked.definition, "", now).map_or(Ok(()), |error| Err(describe(&error)))
+}
+
+fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
+    task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+fn users(task: &Value) -> impl Iterator<Item = &str> {
+    let steps = task["steps"].as_array().into_iter().flatten();
+    steps.chain([task]).filter_map(|step| step["action"]["user"].as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::{ConvertedTask, Location};
+    use super::*;
+
+    #[test]
+    fn a_task_that_a_node_would_reject_is_removed_with_its_successors() {
+        let action = json!({ "type": "process", "shell": "true", "user": "ledger" });
+        let task = |name: &str, trigger: Value| ConvertedTask {
+            at: Location::line("f", 3),
+            definition: json!({ "name": name, "trigger": trigger, "action": action }),
+            former_name: None,
+        };
+        let after = |name: &str| json!({ "type": "after", "tasks": [name] });
+        let tasks = vec![
+            task("second", after("bad")),
+            task("bad", json!({ "type": "interval", "every": "30mutes" })),
+            task("past", json!({ "type": "once", "at": "2001-01-01T00:00:00Z" })),
+            task("good", json!({ "type": "manual" })),
+            task("next", after("good")),
+        ];
+        let mut conversion = Conversion { tasks, ..Conversion::default() };
+        conversion.remove_invalid(Timestamp::parse("2026-01-01T00:00:00Z").expect("a timestamp"));
+        let kept: Vec<&str> = conversion.tasks.iter().map(|task| name(&task.definition)).collect();
+        assert_eq!((kept, conversion.notes.len()), (vec!["good", "next"], 3), "{:?}", conversion.notes);
+        let note = conversion.notes[0].to_string();
+        assert!(note.starts_with("f:3: `bad` is not imported: /trigger/every: "), "{note}");
+    }
+}
