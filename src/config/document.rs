@@ -30,13 +30,26 @@ const KEYS: [(&str, &[&str]); 12] = [
             "log_cache_bytes",
         ],
     ),
-    ("security", &["jwt_key_file", "jwks_file", "jwks_url", "issuer", "audience", "roles", "cors_origins"]),
+    (
+        "security",
+        &[
+            "jwt_key_file",
+            "jwks_file",
+            "jwks_url",
+            "issuer",
+            "audience",
+            "roles",
+            "cors_origins",
+            "trusted_proxies",
+        ],
+    ),
     (
         "oidc",
         &[
             "issuer",
             "client_id",
             "client_secret_file",
+            "scopes",
             "subject_claim",
             "tenant",
             "tenant_claim",

@@ -16,6 +16,8 @@ const FILE: &str = include_str!("../../cluster.toml");
 const EXAMPLES: &[&str] = &[
     "node.listen_api",
     "node.listen_peer",
+    "node.public_url",
+    "security.trusted_proxies",
     "security.issuer",
     "security.audience",
     "security.roles",

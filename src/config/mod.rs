@@ -5,6 +5,7 @@
 //! twice.
 
 mod collector;
+mod development;
 mod document;
 mod email;
 mod endpoint;
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 use escapement_domain::configuration::Settings;
 use escapement_domain::identifier::NodeId;
-use escapement_executor::{EgressRule, ProcessPolicy, ProcessRules, Route};
+use escapement_executor::{Cidr, EgressRule, ProcessPolicy, ProcessRules, Route};
 use escapement_formats::text;
 use escapement_security::{KeyError, Keys, TrustSettings, Vault};
 use escapement_store::ArchiveLocation;
@@ -75,6 +76,8 @@ pub struct Config {
     pub requests_per_second: Option<NonZeroU32>,
     /// Origins that may call the API (CORS).
     pub cors_origins: Vec<String>,
+    /// The peers whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<Cidr>,
     /// Settings for running attempts.
     pub execution: ExecutionConfig,
     /// Storage settings.

@@ -25,8 +25,10 @@ pub struct NodeConfig {
     pub listen: (SocketAddr, SocketAddr),
     /// Its data directory.
     pub data: PathBuf,
-    /// The callback URL for targets that report later: this node's API, or that of any node in the cluster.
+    /// The URL under which users and targets reach this node, or any node of the cluster.
     pub public_url: String,
+    /// Whether `public_url` was configured, and not derived from `api`.
+    pub has_public_url: bool,
 }
 
 /// Reads the nodes, by ascending id.
@@ -80,8 +82,9 @@ fn read_one(
     let listen = (listen_api.unwrap_or_else(|| api.listen()), listen_peer.unwrap_or_else(|| peer.listen()));
     // A node whose API is on the wildcard address is advertised under its peer host.
     let found = if api.is_unspecified() { peer.at_port(api.port()) } else { api.clone() };
+    let has_public_url = given.is_some();
     let public_url = given.unwrap_or_else(|| format!("{scheme}://{found}"));
-    Some(NodeConfig { id: id?, api, peer, listen, data: data?, public_url })
+    Some(NodeConfig { id: id?, api, peer, listen, data: data?, public_url, has_public_url })
 }
 
 fn public_url(text: &str) -> Option<String> {

@@ -23,6 +23,8 @@ pub struct OidcConfig {
     pub open_id: OpenId,
     /// The file with the secret, if there is one.
     pub client_secret_file: Option<PathBuf>,
+    /// The scopes to request.
+    pub scopes: Vec<String>,
 }
 
 /// Sign-in cannot be set up.
@@ -54,7 +56,8 @@ impl OidcConfig {
             read.map(|text| text.trim().to_owned())
                 .map_err(|source| OidcError::Secret { path: path.clone(), source })
         });
-        Ok(escapement_http::IdentityProvider::new(self.open_id.clone(), secret.transpose()?)?)
+        Ok(escapement_http::IdentityProvider::new(self.open_id.clone(), secret.transpose()?)?
+            .with_scopes(&self.scopes))
     }
 }
 
@@ -66,10 +69,11 @@ pub(super) fn read(
     signs: bool,
     errors: &mut ConfigFieldErrors,
 ) -> Option<OidcConfig> {
-    const KEYS: [&str; 9] = [
+    const KEYS: [&str; 10] = [
         "issuer",
         "client_id",
         "client_secret_file",
+        "scopes",
         "subject_claim",
         "tenant",
         "tenant_claim",
@@ -100,6 +104,7 @@ pub(super) fn read(
     let client_id =
         reader.required("client_id", "this cluster's client id at the identity provider", non_empty);
     let client_secret_file = reader.file("client_secret_file", directory);
+    let scopes = scopes(&mut reader);
     let subject_claim = reader.given("subject_claim", "the claim that identifies the user", non_empty);
     let everybody = reader.given("tenant", "the tenant of all users who sign in", non_empty);
     let claimed = reader.given("tenant_claim", "the claim that names the user's tenant", non_empty);
@@ -128,7 +133,19 @@ pub(super) fn read(
         roles,
         session: session.unwrap_or(DEFAULT_SESSION),
     };
-    Some(OidcConfig { open_id, client_secret_file })
+    Some(OidcConfig { open_id, client_secret_file, scopes })
+}
+
+/// Reads the scopes, each of which is one word (RFC 6749, 3.3).
+fn scopes(reader: &mut Reader<'_>) -> Vec<String> {
+    if reader.section.get("scopes").is_none() {
+        return OpenId::DEFAULT_SCOPES.map(str::to_owned).into();
+    }
+    reader.list("scopes", "a list of scopes, such as [\"openid\", \"email\", \"groups\"]", |scope| {
+        let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
+        let is_word = !scope.is_empty() && scope.bytes().all(is_allowed);
+        if is_word { Ok(scope.to_owned()) } else { Err(format!("`{scope}` is not a single scope")) }
+    })
 }
 
 /// Maps claim values to roles.

@@ -169,6 +169,7 @@ pub(super) fn read(
     let keys = security::keys(&security, directory, errors);
     let trusted = security::trusted(&security, errors);
     let cors_origins = security::cors_origins(&security, errors);
+    let trusted_proxies = security::trusted_proxies(&security, errors);
     let signs = matches!(keys, Some(KeySource::KeyFile(_)) | None);
     let oidc = oidc::read(&document.take("oidc"), directory, &trusted.roles, signs, errors);
     let requests_per_second = security::requests_per_second(&document.take("limits"), errors);
@@ -190,6 +191,7 @@ pub(super) fn read(
         master_key,
         requests_per_second,
         cors_origins,
+        trusted_proxies,
         execution,
         storage,
         email,

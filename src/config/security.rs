@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 
+use escapement_executor::Cidr;
 use escapement_formats::json::unknown_name_error;
 use escapement_security::{CustomRole, CustomRoles, Permission, Role, TrustSettings, is_safe};
 use reqwest::Url;
@@ -44,6 +45,21 @@ pub(super) fn cors_origins(section: &Section, errors: &mut ConfigFieldErrors) ->
         let is_origin = Url::parse(text).is_ok_and(|url| url.origin().ascii_serialization() == text);
         if is_origin { Ok(text.to_owned()) } else { Err(format!("`{text}` is not one")) }
     })
+}
+
+/// Reads the addresses of the reverse proxies.
+pub(super) fn trusted_proxies(section: &Section, errors: &mut ConfigFieldErrors) -> Vec<Cidr> {
+    const KEY: &str = "trusted_proxies";
+    let allowed = "a list of addresses or ranges, such as [\"127.0.0.1\", \"10.0.0.0/24\"]";
+    let proxies: Vec<Cidr> = Reader { section, errors }.list(KEY, allowed, str::parse);
+    if let Some(entry) = section.get(KEY)
+        && proxies.iter().any(|range| range.to_string().ends_with("/0"))
+    {
+        let warning =
+            "includes every address, so clients can choose the address under which they are recorded";
+        errors.warn(&entry.place, section.key(KEY), warning.to_owned());
+    }
+    proxies
 }
 
 /// Reads the accepted issuer and audience, and the custom roles.

@@ -179,6 +179,16 @@ fn programs_may_run_as_a_user_for_each_tenant() {
 }
 
 #[test]
+fn trusted_proxies_are_addresses_or_ranges() {
+    let found = |list: &str| parse(&with(""), &[("ESCAPEMENT__SECURITY__TRUSTED_PROXIES", list)]);
+    let config = found(r#"["::1", "10.0.0.0/24"]"#).expect("valid");
+    assert_eq!((config.trusted_proxies.len(), config.warnings.len()), (2, 0));
+    assert!(found(r#"["0.0.0.0/0"]"#).expect("valid").warnings[0].contains("includes every address"));
+    let error = found(r#"["nginx"]"#).expect_err("a name").to_string();
+    assert!(error.contains("security.trusted_proxies: must be a list of addresses"), "{error}");
+}
+
+#[test]
 fn the_public_url_may_differ_from_the_listen_address() {
     let found = |url: &str| parse(&with(""), &[("ESCAPEMENT__NODE__1__PUBLIC_URL", url)]);
     let config = found("https://scheduler.example/prefix/").expect("valid");

@@ -94,8 +94,21 @@ pub(crate) fn unused_by_dev(listen: SocketAddr) -> SocketAddr {
 /// # Errors
 /// [`RunError`].
 pub fn run_dev(options: &DevOptions) -> Result<(), RunError> {
+    run_dev_with_config(options, None)
+}
+
+/// As [`run_dev`], with the settings of a configuration file if one is given.
+///
+/// # Errors
+/// [`RunError`].
+pub fn run_dev_with_config(options: &DevOptions, file: Option<&Path>) -> Result<(), RunError> {
     let unused = unused_by_dev(options.listen);
-    let config = Config::dev(options.listen, unused, &options.data, Config::variables())?;
+    let config = match file {
+        Some(file) => {
+            Config::dev_with_file(options.listen, unused, &options.data, file, Config::variables())?
+        }
+        None => Config::dev(options.listen, unused, &options.data, Config::variables())?,
+    };
     std::fs::create_dir_all(&options.data).map_err(system("cannot create the data directory"))?;
     keep_files_private();
     let node = config.node(NodeId(1))?.clone();
@@ -289,7 +302,7 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
         Repairer::new(&node, &node_config.data, metrics.clone(), config.storage.allow_damaged_events)?;
     // The event log and captured output are in files of their own by now.
     storage.declare_derived().map_err(system("cannot write the read models"))?;
-    let options = ServeOptions { spans: traces.spans.clone(), ..serve_options(&config, &tls, once)? };
+    let options = serve_options(&config, &node_config, &tls, once, traces.spans.clone())?;
     let service = node.service.clone();
     let id = node_config.id;
     let changed = Arc::new(move |source: &str| service.audit_service().record_key_change(id, source));
@@ -363,15 +376,23 @@ async fn prepare_directory(directory: DataDirectory, keys: Option<&DataKeys>) ->
     directory
 }
 
-fn serve_options(config: &Config, tls: &NodeTls, once: Option<OnceLink>) -> Result<ServeOptions, RunError> {
+fn serve_options(
+    config: &Config,
+    node: &NodeConfig,
+    tls: &NodeTls,
+    once: Option<OnceLink>,
+    spans: Spans,
+) -> Result<ServeOptions, RunError> {
     Ok(ServeOptions {
         workers: HTTP_WORKERS,
         origins: config.cors_origins.clone(),
+        public_url: node.public_url.parse().ok().filter(|_| node.has_public_url),
+        trusted_proxies: config.trusted_proxies.clone(),
         requests_per_second: config.requests_per_second,
         once,
         tls: tls.api.as_ref().map(api_server_config).transpose()?,
         authorities: tls.peers.as_ref().map(|peers| peers.authorities_file()),
-        spans: Spans::default(),
+        spans,
         #[cfg(feature = "oidc")]
         identity_provider: config.oidc.as_ref().map(crate::config::OidcConfig::load).transpose()?,
     })

@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** Starts nodes whose APIs and peers listen on these ports, two for each; waits until one leads. */
-export async function startCluster(binary, ports) {
+/** Starts nodes whose APIs and peers listen on these ports, two for each; waits until one leads. `variables` override their configuration. */
+export async function startCluster(binary, ports, variables = {}) {
   const directory = mkdtempSync(join(tmpdir(), "escapement-browser-"));
   const config = join(directory, "cluster.toml");
   const key = join(directory, "jwt.key");
@@ -20,9 +20,11 @@ export async function startCluster(binary, ports) {
   }
   writeFileSync(key, "a secret of the browser's test, long enough");
   writeFileSync(config, text);
-  const env = { ...process.env, ESCAPEMENT_MASTER_KEY: "a master key of the browser's test" };
+  const env = { ...process.env, ESCAPEMENT_MASTER_KEY: "a master key of the browser's test", ...variables };
   for (const [id, node] of nodes) {
-    node.process = spawn(binary, ["server", "--config", config, "--node", `${id}`], { env, stdio: "ignore" });
+    node.process = spawn(binary, ["server", "--config", config, "--node", `${id}`], { env, stdio: ["ignore", "ignore", "pipe"] });
+    node.log = "";
+    node.process.stderr.on("data", (text) => (node.log += text));
   }
   const mint = ["token", "mint", "--key-file", key, "--subject", "ada", "--tenant", "acme", "--role", "admin"];
   const token = execFileSync(binary, mint, { encoding: "utf8" }).trim();

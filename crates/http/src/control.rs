@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 
+use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 
 use super::server::ServeError;
@@ -28,6 +29,11 @@ impl ServerControl {
     /// Sets the rate limit of each token holder.
     pub fn limit_requests(&self, per_second: Option<NonZeroU32>) {
         self.shared.admission.limit_requests(per_second);
+    }
+
+    /// Sets the peers whose `X-Forwarded-For` names the client.
+    pub fn trust_proxies(&self, proxies: Vec<Cidr>) {
+        self.shared.admission.trust_proxies(proxies);
     }
 
     /// Whether [`ServerControl::allow_origins`] has an effect.

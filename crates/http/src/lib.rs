@@ -23,6 +23,7 @@ mod request;
 mod router;
 mod routes;
 pub mod server;
+mod site;
 #[cfg(test)]
 mod tests;
 

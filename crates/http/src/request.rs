@@ -176,9 +176,14 @@ impl Call {
         self.request.app_data::<web::Data<Shared>>().map(|shared| &***shared)
     }
 
-    /// This site's origin as the client sees it.
+    /// This site's URL, without a trailing slash.
     pub(crate) fn site(&self) -> String {
-        self.shared().map(|shared| shared.site(&self.request)).unwrap_or_default()
+        self.shared().map(|shared| shared.site.url(&self.request)).unwrap_or_default()
+    }
+
+    /// The origin that the request names.
+    pub(crate) fn requested_origin(&self) -> String {
+        self.shared().map(|shared| shared.site.requested_origin(&self.request)).unwrap_or_default()
     }
 
     /// The task that the path names.

@@ -15,10 +15,12 @@ use actix_web::dev::AppConfig;
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, IF_MATCH, LOCATION, RETRY_AFTER};
 use actix_web::middleware::{Condition, from_fn};
 use actix_web::{App, web};
+use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{Keys, TlsError};
 use escapement_service::Service;
 use escapement_telemetry::{Metrics, Spans};
+use reqwest::Url;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -31,6 +33,7 @@ use super::router;
 use crate::middleware::authentication::Admission;
 use crate::middleware::entry::{CORRELATION_ID, Shared, handle_request};
 use crate::middleware::forwarding::Forwarder;
+use crate::site::Site;
 
 /// Seconds that open requests get to finish on shutdown.
 const GRACE_SECONDS: u64 = 10;
@@ -55,6 +58,10 @@ pub struct ServeOptions {
     pub workers: usize,
     /// Origins that may call the API (CORS).
     pub origins: Vec<String>,
+    /// The URL under which clients reach the server; if `None`, each request's own host.
+    pub public_url: Option<Url>,
+    /// The peers whose `X-Forwarded-For` names the client.
+    pub trusted_proxies: Vec<Cidr>,
     /// The rate limit per token holder; unlimited if `None`.
     pub requests_per_second: Option<NonZeroU32>,
     /// The TLS configuration; plaintext if `None`.
@@ -76,6 +83,8 @@ impl Default for ServeOptions {
         Self {
             workers: 1,
             origins: Vec::new(),
+            public_url: None,
+            trusted_proxies: Vec::new(),
             requests_per_second: None,
             tls: None,
             once: None,
@@ -174,8 +183,9 @@ pub fn serve(
 ) -> Result<ServerHandle, ServeError> {
     let ServeOptions { workers, origins, tls, spans, .. } = options;
     let admission = Admission::new(&service, keys, options.requests_per_second, options.once);
+    admission.trust_proxies(options.trusted_proxies);
     let forwarder = Forwarder::new(options.authorities.filter(|_| tls.is_some()).as_deref())?;
-    let over_tls = tls.is_some();
+    let site = Site::new(options.public_url.as_ref(), tls.is_some());
     let connection_service = Arc::new(service.clone());
     let shared = web::Data::new(Shared {
         service,
@@ -183,7 +193,7 @@ pub fn serve(
         metrics,
         spans,
         forwarder,
-        over_tls,
+        site,
         open_pages: OpenPages::default(),
         #[cfg(feature = "oidc")]
         identity_provider: Reloadable::new(options.identity_provider),

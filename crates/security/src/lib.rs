@@ -34,7 +34,7 @@ pub use data_key::DataKeyManager;
 pub use data_key::DataKeys;
 pub use jwt_provider::install_jwt_provider;
 pub use keys::{InvalidKey, KEY_BYTES_MAX, KeyError, KeyRefresh, Keys, TrustSettings};
-pub use open_id::{OidcUser, OidcUserError, OpenId, TenantMapping};
+pub use open_id::{OidcUser, OidcUserError, OpenId, TenantMapping, UserClaims};
 pub use permission::{CustomRole, CustomRoles, Denied, Permission, Role};
 pub use reference::{Reference, is_secret_name, references, secrets_named};
 pub use secret_file::{create_secret, random_secret, write_secret};

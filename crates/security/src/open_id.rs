@@ -1,6 +1,6 @@
-//! Maps the claims of an OpenID Connect ID token to a user.
+//! Maps the claims of an OpenID Connect ID token and userinfo response to a user.
 //!
-//! Does not contain: fetching the token.
+//! Does not contain: fetching them.
 
 use std::time::Duration;
 
@@ -61,10 +61,13 @@ pub enum OidcUserError {
     #[error("the ID token does not belong to this sign-in")]
     Nonce,
     /// The subject or tenant claim is missing.
-    #[error("the ID token has no claim `{0}`")]
+    #[error("the identity provider sent no claim `{0}`; it may need another scope in oidc.scopes")]
     NoClaim(String),
     /// The token grants no role.
-    #[error("the ID token grants no role: no value of its claim `{0}` maps to one")]
+    #[error(
+        "the identity provider grants no role: its claim `{0}` has no value that maps to one, or needs another \
+         scope in oidc.scopes"
+    )]
     NoRole(String),
 }
 
@@ -74,11 +77,39 @@ struct IdClaims {
     nonce: Option<String>,
     /// The authorized party, if there are several audiences.
     azp: Option<String>,
+    exp: Option<f64>,
+    nbf: Option<f64>,
     #[serde(flatten)]
     all: Map<String, Value>,
 }
 
+/// The claims about a user, from a valid ID token and optionally from the userinfo endpoint.
+#[derive(Debug)]
+pub struct UserClaims {
+    id_token: Map<String, Value>,
+    userinfo: Map<String, Value>,
+}
+
+impl UserClaims {
+    /// Adds a userinfo response. Returns `None` unless it is about the ID token's user (OpenID Connect Core
+    /// 1.0, 5.3.2).
+    #[must_use]
+    pub fn with_userinfo(self, userinfo: Map<String, Value>) -> Option<Self> {
+        let subject = self.id_token.get("sub")?.as_str()?;
+        let is_same_user = userinfo.get("sub")?.as_str()? == subject;
+        is_same_user.then_some(Self { userinfo, ..self })
+    }
+
+    /// The values of a claim, that of the ID token first.
+    fn values(&self, name: &str) -> impl Iterator<Item = &Value> {
+        [claim(&self.id_token, name), claim(&self.userinfo, name)].into_iter().flatten()
+    }
+}
+
 impl OpenId {
+    /// The scopes that are requested unless others are configured.
+    pub const DEFAULT_SCOPES: [&str; 3] = ["openid", "profile", "email"];
+
     /// Validates an ID token (OpenID Connect Core 1.0, 3.1.3.7) and returns its user. The token must be
     /// signed by one of `keys` and have this `nonce`.
     ///
@@ -92,8 +123,22 @@ impl OpenId {
         custom: &CustomRoles,
         now: Timestamp,
     ) -> Result<OidcUser, OidcUserError> {
-        keys.claims::<ReceivedClaims>(token)?.check_validity_period(now)?;
+        self.user_of(&self.verified_claims(keys, token, nonce, now)?, custom)
+    }
+
+    /// Validates an ID token as [`OpenId::verify_id_token`] does, and returns its claims.
+    ///
+    /// # Errors
+    /// [`OidcUserError::Token`] and [`OidcUserError::Nonce`].
+    pub fn verified_claims(
+        &self,
+        keys: &Keys,
+        token: &str,
+        nonce: &str,
+        now: Timestamp,
+    ) -> Result<UserClaims, OidcUserError> {
         let claims: IdClaims = keys.claims(token)?;
+        ReceivedClaims::of_period(claims.exp, claims.nbf).check_validity_period(now)?;
         if claims.all.get("iss").and_then(Value::as_str) != Some(&self.issuer) {
             return Err(TokenError::Issuer.into());
         }
@@ -112,25 +157,32 @@ impl OpenId {
         if claims.nonce.as_deref() != Some(nonce) {
             return Err(OidcUserError::Nonce);
         }
+        Ok(UserClaims { id_token: claims.all, userinfo: Map::new() })
+    }
+
+    /// Maps claims to a user.
+    ///
+    /// # Errors
+    /// [`OidcUserError::NoClaim`] and [`OidcUserError::NoRole`].
+    pub fn user_of(&self, claims: &UserClaims, custom: &CustomRoles) -> Result<OidcUser, OidcUserError> {
         let text = |name: &String| {
-            let found = claim(&claims.all, name).and_then(Value::as_str).filter(|text| !text.is_empty());
+            let found = claims.values(name).filter_map(Value::as_str).find(|text| !text.is_empty());
             found.map(str::to_owned).ok_or_else(|| OidcUserError::NoClaim(name.clone()))
         };
         let tenant = match &self.tenant {
             TenantMapping::Everybody(tenant) => tenant.clone(),
             TenantMapping::Claim(name) => text(name)?,
         };
-        let roles = self.roles_of(claim(&claims.all, &self.roles_claim), custom);
-        if roles.is_empty() {
-            return Err(OidcUserError::NoRole(self.roles_claim.clone()));
-        }
+        let mut granted = claims.values(&self.roles_claim).map(|claimed| self.roles_of(claimed, custom));
+        let roles = granted.find(|roles| !roles.is_empty());
+        let roles = roles.ok_or_else(|| OidcUserError::NoRole(self.roles_claim.clone()))?;
         Ok(OidcUser { subject: text(&self.subject_claim)?, tenant, roles })
     }
 
-    fn roles_of(&self, claimed: Option<&Value>, custom: &CustomRoles) -> Vec<Role> {
+    fn roles_of(&self, claimed: &Value, custom: &CustomRoles) -> Vec<Role> {
         let values: Vec<&str> = match claimed {
-            Some(Value::String(only)) => vec![only],
-            Some(Value::Array(several)) => several.iter().filter_map(Value::as_str).collect(),
+            Value::String(only) => vec![only],
+            Value::Array(several) => several.iter().filter_map(Value::as_str).collect(),
             _ => Vec::new(),
         };
         if self.roles.is_empty() {
@@ -213,6 +265,29 @@ mod tests {
             sign_in(&by_name, json!({ "groups": "editor" })),
             Err(OidcUserError::NoClaim("org".into()))
         );
+    }
+
+    #[test]
+    fn claims_that_share_a_name_with_those_of_access_tokens_may_have_any_type() {
+        let by_roles = OpenId { roles_claim: "roles".into(), ..provider() };
+        let roles = |provider, claims| sign_in(provider, claims).map(|user| user.roles);
+        assert_eq!(roles(&by_roles, json!({ "roles": "staff" })), Ok(vec![Role::Viewer]));
+        assert_eq!(roles(&provider(), json!({ "roles": { "a": 1 }, "tenant": 7 })), Ok(vec![Role::Viewer]));
+    }
+
+    #[test]
+    fn userinfo_completes_the_id_token_of_the_same_user_only() {
+        let object = |value: Value| value.as_object().cloned().expect("an object");
+        let user = |userinfo: Value| {
+            let id_token = object(json!({ "sub": "7", "email": "ada@example.com" }));
+            let claims = UserClaims { id_token, userinfo: Map::new() }.with_userinfo(object(userinfo))?;
+            let user = provider().user_of(&claims, &CustomRoles::default()).expect("a user");
+            Some((user.subject, user.roles))
+        };
+        let about = |sub: Value| json!({ "sub": sub, "email": "x", "realm_access": { "roles": "staff" } });
+        assert_eq!(user(about(json!("7"))), Some(("ada@example.com".into(), vec![Role::Viewer])));
+        assert_eq!(user(about(json!("8"))), None);
+        assert_eq!(user(about(Value::Null)), None);
     }
 
     #[test]

@@ -65,13 +65,36 @@ pub struct Claims {
 pub(crate) struct ReceivedClaims {
     sub: Option<String>,
     tenant: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "one_or_many")]
     roles: Vec<String>,
     exp: Option<f64>,
     nbf: Option<f64>,
     iss: Option<Value>,
     aud: Option<Value>,
     jti: Option<String>,
+}
+
+/// Some identity providers send a list of one as a string.
+fn one_or_many<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    struct Names;
+
+    impl<'de> serde::de::Visitor<'de> for Names {
+        type Value = Vec<String>;
+
+        fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            formatter.write_str("a string or a list of strings")
+        }
+
+        fn visit_str<E>(self, only: &str) -> Result<Self::Value, E> {
+            Ok(vec![only.to_owned()])
+        }
+
+        fn visit_seq<A: serde::de::SeqAccess<'de>>(self, several: A) -> Result<Self::Value, A::Error> {
+            Vec::deserialize(serde::de::value::SeqAccessDeserializer::new(several))
+        }
+    }
+
+    deserializer.deserialize_any(Names)
 }
 
 /// Why authentication failed. Respond with 401, and do not retry with the same token.
@@ -189,6 +212,11 @@ fn claim_matches(claim: Option<&Value>, required: Option<&str>) -> bool {
 }
 
 impl ReceivedClaims {
+    /// Only the validity period, for a token whose other claims follow other rules.
+    pub(crate) fn of_period(exp: Option<f64>, nbf: Option<f64>) -> Self {
+        Self { exp, nbf, ..Self::default() }
+    }
+
     /// Validates the claims of a token with a verified signature. Also returns its `jti`.
     fn check(
         self,
@@ -411,5 +439,12 @@ mod tests {
         assert_eq!(bearer(Some("Bearer")), Err(TokenError::Malformed));
         assert_eq!(bearer(Some("Bearer ")), Err(TokenError::Malformed));
         assert_eq!(bearer(Some("bearer abc")), Ok("abc"));
+    }
+
+    #[test]
+    fn a_single_role_may_be_a_string() {
+        let roles = |text| serde_json::from_str::<ReceivedClaims>(text).ok().map(|claims| claims.roles);
+        assert_eq!(roles(r#"{"roles":"viewer"}"#), Some(vec!["viewer".to_owned()]));
+        assert_eq!(roles(r#"{"roles":7}"#), None);
     }
 }

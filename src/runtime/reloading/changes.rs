@@ -10,7 +10,7 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 16] = [
+const RELOADED: [&str; 17] = [
     "execution.env_deny",
     "execution.process_user",
     "execution.process_users",
@@ -23,6 +23,7 @@ const RELOADED: [&str; 16] = [
     "security.issuer",
     "security.audience",
     "security.roles",
+    "security.trusted_proxies",
     "limits.requests_per_second",
     "telemetry.level",
     "email.",
@@ -154,6 +155,7 @@ fn copy_values(next: &mut Config, found: &Config, capabilities: ReloadCapabiliti
     execution.egress = wanted.egress.clone();
     execution.route = wanted.route.clone();
     next.trusted = found.trusted.clone();
+    next.trusted_proxies.clone_from(&found.trusted_proxies);
     next.requests_per_second = found.requests_per_second;
     next.email.clone_from(&found.email);
     next.oidc.clone_from(&found.oidc);

@@ -86,6 +86,7 @@ impl Components {
         self.dispatcher.reconfigure(execution.slots, offers(execution));
         self.sender.set_mail_server(mail);
         self.keys.set_trusted(next.trusted.clone());
+        self.server.trust_proxies(next.trusted_proxies.clone());
         self.server.allow_origins(next.cors_origins.clone());
         if changes.applies(&["limits.requests_per_second"]) {
             self.server.limit_requests(next.requests_per_second);

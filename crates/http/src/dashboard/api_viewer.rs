@@ -20,7 +20,7 @@ pub(super) async fn open() -> HttpResponse {
 
 pub(super) async fn file(name: web::Path<String>) -> HttpResponse {
     static CONFIG: OnceLock<Arc<Config<'static>>> = OnceLock::new();
-    let config = CONFIG.get_or_init(|| Arc::new(Config::from("/openapi.json")));
+    let config = CONFIG.get_or_init(|| Arc::new(Config::from("../openapi.json")));
     let Ok(Some(file)) = serve(&name, config.clone()) else { return HttpResponse::NotFound().finish() };
     HttpResponse::Ok()
         .insert_header((CONTENT_TYPE, file.content_type))

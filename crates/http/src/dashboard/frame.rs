@@ -52,6 +52,8 @@ pub(super) struct Frame {
     pub(super) zone: &'static str,
     /// The other nodes, which a page offers as a fallback if this node goes down.
     pub(super) others: String,
+    /// The origin of the proxy in front of the nodes, if any. A page from there has no use for `others`.
+    pub(super) proxy: String,
     screen: &'static str,
     may_audit: bool,
 }
@@ -79,6 +81,7 @@ impl Frame {
             tenant: visitor.caller.tenant().to_owned(),
             zone: visitor.zone.name(),
             others: visitor.others.clone(),
+            proxy: proxy(&visitor.call).unwrap_or_default(),
             screen,
             may_audit,
         }
@@ -216,12 +219,20 @@ pub(super) fn see_other(path: &str) -> HttpResponse {
 
 /// The origins of the other nodes, with the scheme of this request.
 fn others(call: &Call) -> String {
-    let site = call.site();
+    let site = call.requested_origin();
     let Some((scheme, host)) = site.split_once("://") else { return String::new() };
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".:-[]".contains(letter);
     let apis = call.service.cluster_service().known_apis().into_iter();
     let apis = apis.filter(|api| api != host && !api.is_empty() && api.chars().all(is_plain));
     apis.map(|api| format!("{scheme}://{api}")).collect::<Vec<_>>().join(" ")
+}
+
+/// The origin of the public URL, unless it is the address of a node.
+fn proxy(call: &Call) -> Option<String> {
+    let origin = call.shared()?.site.public_origin()?;
+    let (_, host) = origin.split_once("://")?;
+    let is_node = call.service.cluster_service().known_apis().into_iter().any(|api| api == host);
+    (!is_node).then(|| origin.to_owned())
 }
 
 /// Renders a page for an anonymous user.

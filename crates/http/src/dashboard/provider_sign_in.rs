@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::frame::{see_other, show};
 use super::session::{cookie, sign_in_page, token_cookie};
-use crate::identity_provider::Attempt;
+use crate::identity_provider::{Attempt, ErrorResponse};
 use crate::middleware::entry::Shared;
 
 /// The redirect URI's path.
@@ -33,12 +33,20 @@ struct CallbackQuery {
     state: Option<String>,
     code: Option<String>,
     error: Option<String>,
+    error_description: Option<String>,
 }
 
-fn attempt_cookie(shared: &Shared, text: &str, seconds: u32) -> Option<HeaderValue> {
-    let secure = if shared.over_tls { "; Secure" } else { "" };
-    let cookie = format!("{COOKIE}={text}; Path=/sign-in; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}");
+fn attempt_cookie(shared: &Shared, request: &HttpRequest, text: &str, seconds: u32) -> Option<HeaderValue> {
+    let scope = shared.site.cookie_scope(request, "/sign-in");
+    let cookie = format!("{COOKIE}={text}; {scope}; HttpOnly; SameSite=Lax; Max-Age={seconds}");
     cookie.parse().ok()
+}
+
+/// Logs why a sign-in failed, since usually only an operator can fix it, and returns the text for the user.
+fn logged(error: &impl ToString) -> String {
+    let error = error.to_string();
+    tracing::warn!(error, "sign-in with the identity provider failed");
+    error
 }
 
 /// Redirects the user to the provider.
@@ -48,15 +56,16 @@ pub(super) async fn begin(request: HttpRequest, shared: Data<Shared>) -> HttpRes
     if let Err(problem) = shared.admission.count_sign_in(&request) {
         return sign_in_page(&shared, problem.detail());
     }
-    match provider.begin(&shared.service, &(shared.site(&request) + CALLBACK_PATH)).await {
+    match provider.begin(&shared.service, &(shared.site.url(&request) + CALLBACK_PATH)).await {
         Ok((url, attempt)) => {
             let mut response = see_other(url.as_str());
-            if let Some(cookie) = attempt_cookie(&shared, &attempt.text(), SIGN_IN_TIMEOUT_SECONDS) {
+            if let Some(cookie) = attempt_cookie(&shared, &request, &attempt.text(), SIGN_IN_TIMEOUT_SECONDS)
+            {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
         }
-        Err(error) => sign_in_page(&shared, &error.to_string()),
+        Err(error) => sign_in_page(&shared, &logged(&error)),
     }
 }
 
@@ -71,7 +80,7 @@ pub(super) async fn finish(request: HttpRequest, shared: Data<Shared>) -> HttpRe
         Err(problem) => sign_in_page(&shared, &problem),
     };
     // The cookie is valid for one callback only.
-    if let Some(cookie) = attempt_cookie(&shared, "", 0) {
+    if let Some(cookie) = attempt_cookie(&shared, &request, "", 0) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
     response
@@ -84,19 +93,20 @@ async fn sign_in(request: &HttpRequest, shared: &Shared) -> Result<HeaderValue, 
     shared.admission.count_sign_in(request).map_err(|problem| problem.detail().to_owned())?;
     let response =
         Query::<CallbackQuery>::from_query(request.query_string()).map_err(|error| error.to_string())?;
-    let CallbackQuery { state, code, error } = response.into_inner();
+    let CallbackQuery { state, code, error, error_description } = response.into_inner();
     let attempt = cookie(request.headers(), COOKIE).and_then(Attempt::read);
     let attempt = attempt.filter(|attempt| state.as_ref() == Some(&attempt.state));
     let attempt = attempt.ok_or("this sign-in did not begin in this browser, or took too long: try again")?;
     if let Some(error) = error {
-        return Err(format!("the identity provider rejected the sign-in: {error}"));
+        let error = ErrorResponse { error, error_description };
+        return Err(logged(&format!("the identity provider rejected the sign-in: {error}")));
     }
     let code = code.ok_or("the identity provider sent no code")?;
-    let redirect_uri = shared.site(request) + CALLBACK_PATH;
+    let redirect_uri = shared.site.url(request) + CALLBACK_PATH;
     let roles = shared.admission.roles();
     let user = provider.finish(&shared.service, &attempt, &code, &redirect_uri, &roles).await;
-    let user = user.map_err(|error| error.to_string())?;
+    let user = user.map_err(|error| logged(&error))?;
     let token = shared.admission.admit_oidc_user(&user, provider.session(), request);
-    let token = token.map_err(|problem| problem.detail().to_owned())?;
-    token_cookie(shared, &token).ok_or_else(|| "the token cannot be stored in a cookie".into())
+    let token = token.map_err(|problem| logged(&problem.detail()))?;
+    token_cookie(shared, request, &token).ok_or_else(|| "the token cannot be stored in a cookie".into())
 }

@@ -13,6 +13,7 @@ use super::frame::{Visitor, see_other, show, show_problem};
 use super::now;
 use crate::middleware::entry::Shared;
 use crate::problem::Problem;
+use crate::site;
 
 /// The cookie's name.
 const COOKIE: &str = "escapement";
@@ -32,6 +33,16 @@ struct SignInPage<'a> {
     problem: &'a str,
     /// The name of the identity provider, if any.
     provider: Option<String>,
+    /// The site on which a sign-in with the provider begins. The provider returns to the public URL, and the
+    /// sign-in's cookie must have been set there.
+    provider_url: String,
+}
+
+impl<'a> SignInPage<'a> {
+    fn new(shared: &Shared, problem: &'a str) -> Self {
+        let provider_url = format!("{}{}", shared.site.public_origin().unwrap_or_default(), site::base());
+        Self { problem, provider: shared.provider_name(), provider_url }
+    }
 }
 
 #[derive(Deserialize)]
@@ -58,16 +69,16 @@ pub(super) fn cookie<'h>(headers: &'h HeaderMap, cookie_name: &str) -> Option<&'
 }
 
 /// Builds the session cookie. An empty token deletes it.
-pub(super) fn token_cookie(shared: &Shared, token: &str) -> Option<HeaderValue> {
+pub(super) fn token_cookie(shared: &Shared, request: &HttpRequest, token: &str) -> Option<HeaderValue> {
     let life = if token.is_empty() { "; Max-Age=0" } else { "" };
-    let secure = if shared.over_tls { "; Secure" } else { "" };
-    format!("{COOKIE}={token}; Path=/; HttpOnly; SameSite=Strict{secure}{life}").parse().ok()
+    let scope = shared.site.cookie_scope(request, "");
+    format!("{COOKIE}={token}; {scope}; HttpOnly; SameSite=Strict{life}").parse().ok()
 }
 
 /// Redirects to the home page and sets or deletes the session cookie.
-fn with_token(shared: &Shared, token: &str) -> HttpResponse {
+fn with_token(shared: &Shared, request: &HttpRequest, token: &str) -> HttpResponse {
     let mut response = see_other("/");
-    if let Some(cookie) = token_cookie(shared, token) {
+    if let Some(cookie) = token_cookie(shared, request, token) {
         response.headers_mut().insert(SET_COOKIE, cookie);
     }
     response
@@ -75,13 +86,12 @@ fn with_token(shared: &Shared, token: &str) -> HttpResponse {
 
 /// The sign-in page, with an error message unless `problem` is empty.
 pub(super) fn sign_in_page(shared: &Shared, problem: &str) -> HttpResponse {
-    show(&SignInPage { problem, provider: shared.provider_name() })
+    show(&SignInPage::new(shared, problem))
 }
 
 /// The sign-in form, with the status of a problem.
 pub(crate) fn sign_in_refusal(shared: &Shared, problem: Problem) -> actix_web::Error {
-    let page =
-        show_problem(&problem, &SignInPage { problem: problem.detail(), provider: shared.provider_name() });
+    let page = show_problem(&problem, &SignInPage::new(shared, problem.detail()));
     InternalError::from_response(problem, page).into()
 }
 
@@ -92,7 +102,7 @@ pub(crate) async fn home(request: HttpRequest, shared: Data<Shared>) -> HttpResp
         && let Some(token) = shared.admission.take_link_token(&code)
         && shared.admission.admit_session(&token, SignIn::Link, &request).is_ok()
     {
-        return with_token(&shared, &token);
+        return with_token(&shared, &request, &token);
     }
     match Visitor::extract(&request).await {
         Ok(visitor) => now::show(visitor).await.unwrap_or_else(|error| error.error_response()),
@@ -107,7 +117,7 @@ pub(super) async fn sign_in(
 ) -> HttpResponse {
     let token = form.token.trim();
     match shared.admission.admit_session(token, SignIn::Token, &request) {
-        Ok(()) => with_token(&shared, token),
+        Ok(()) => with_token(&shared, &request, token),
         Err(problem) if problem.status == StatusCode::TOO_MANY_REQUESTS => {
             sign_in_refusal(&shared, problem).error_response()
         }
@@ -115,8 +125,8 @@ pub(super) async fn sign_in(
     }
 }
 
-pub(super) async fn sign_out(shared: Data<Shared>) -> HttpResponse {
-    with_token(&shared, "")
+pub(super) async fn sign_out(request: HttpRequest, shared: Data<Shared>) -> HttpResponse {
+    with_token(&shared, &request, "")
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The time zone in which pages show times: the one in the browser's cookie, or UTC.
 
-use actix_web::HttpResponse;
 use actix_web::http::header::{HeaderMap, REFERER, SET_COOKIE};
-use actix_web::web::Form;
+use actix_web::web::{Data, Form};
+use actix_web::{HttpRequest, HttpResponse};
 use chrono::{DateTime, FixedOffset, NaiveDateTime, TimeZone as _};
 use chrono_tz::{TZ_VARIANTS, Tz};
 use escapement_domain::schedule::local_time;
@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::formatting::{DisplayTime, format_rough_duration};
 use super::frame::{Page, Visitor, see_other};
 use super::session::cookie;
+use crate::middleware::entry::Shared;
 use crate::problem::Problem;
 
 /// The cookie's name. Scripts may write it, because it is not a secret.
@@ -131,7 +132,12 @@ pub(super) struct ZoneForm {
 }
 
 /// Stores the time zone in a cookie and redirects back to the referring page.
-pub(super) async fn keep(visitor: Visitor, form: Form<ZoneForm>) -> Page {
+pub(super) async fn keep(
+    visitor: Visitor,
+    request: HttpRequest,
+    shared: Data<Shared>,
+    form: Form<ZoneForm>,
+) -> Page {
     let name = form.zone.trim();
     let known = TZ_VARIANTS.iter().find(|zone| zone.name().eq_ignore_ascii_case(name));
     let Some(zone) = known else {
@@ -144,11 +150,12 @@ pub(super) async fn keep(visitor: Visitor, form: Form<ZoneForm>) -> Page {
     };
     let page = visitor.call.headers().get(REFERER).and_then(|page| page.to_str().ok());
     // Use only the path, so that the redirect stays on this site.
-    let path = page.and_then(|page| page.split_once("://")?.1.split_once('/')).map(|(_, path)| path);
-    let mut response: HttpResponse =
-        see_other(&format!("/{}", path.unwrap_or_default().trim_start_matches('/')));
+    let page = page.and_then(|page| page.split_once("://")).map_or("", |(_, rest)| rest);
+    let path = shared.site.without_base(page.find('/').map_or("/", |start| &page[start..]));
+    let mut response: HttpResponse = see_other(&format!("/{}", path.trim_start_matches('/')));
+    let scope = shared.site.cookie_scope(&request, "");
     let cookie =
-        format!("{COOKIE}={}; Path=/; SameSite=Strict; Max-Age={COOKIE_MAX_AGE_SECONDS}", zone.name());
+        format!("{COOKIE}={}; {scope}; SameSite=Strict; Max-Age={COOKIE_MAX_AGE_SECONDS}", zone.name());
     if let Ok(value) = cookie.parse() {
         response.headers_mut().insert(SET_COOKIE, value);
     }

@@ -16,6 +16,7 @@ use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_domain::activity::{ActivityKind, SignIn};
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::timestamp::Timestamp;
+use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, TokenError, bearer};
 use escapement_service::{AuditedAction, Service};
@@ -26,6 +27,7 @@ use governor::state::keyed::DashMapStateStore;
 use governor::{Quota, RateLimiter};
 use parking_lot::Mutex;
 
+use super::client_address;
 use crate::dashboard::OnceLink;
 use crate::problem::Problem;
 use crate::router;
@@ -43,6 +45,8 @@ const KEY_USE_RECORD_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Admission {
     service: Service,
     keys: Keys,
+    /// The peers whose `X-Forwarded-For` is believed.
+    trusted_proxies: Reloadable<Vec<Cidr>>,
     invalid_tokens: Limiter<IpAddr>,
     /// Limits sign-in steps, because each one calls the identity provider.
     #[cfg(feature = "oidc")]
@@ -98,6 +102,7 @@ impl Admission {
         Self {
             service: service.clone(),
             keys,
+            trusted_proxies: Reloadable::new(Vec::new()),
             invalid_tokens: Limiter::new(Quota::per_minute(INVALID_TOKENS_PER_MINUTE), service),
             #[cfg(feature = "oidc")]
             sign_ins: Limiter::new(Quota::per_minute(INVALID_TOKENS_PER_MINUTE), service),
@@ -112,6 +117,20 @@ impl Admission {
     /// Changes `requests_per_second`. Every client starts with a full allowance.
     pub(crate) fn limit_requests(&self, per_second: Option<NonZeroU32>) {
         self.per_caller.set(per_second.map(|limit| Limiter::new(Quota::per_second(limit), &self.service)));
+    }
+
+    /// Sets the peers whose `X-Forwarded-For` is believed.
+    pub(crate) fn trust_proxies(&self, proxies: Vec<Cidr>) {
+        self.trusted_proxies.set(proxies);
+    }
+
+    /// The address under which a request is recorded, logged and limited.
+    pub(crate) fn client_address(&self, request: &HttpRequest) -> IpAddr {
+        let headers = request.headers();
+        client_address::signed(headers, || self.secret_for(client_address::PURPOSE)).unwrap_or_else(|| {
+            let peer = request.peer_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
+            client_address::behind_proxies(peer, headers, &self.trusted_proxies.get())
+        })
     }
 
     /// Derives a cluster-wide secret for one purpose; `None` if the keys can only verify tokens.
@@ -193,7 +212,7 @@ impl Admission {
     /// Counts a step of an identity provider sign-in against the limit of the client's address.
     #[cfg(feature = "oidc")]
     pub(crate) fn count_sign_in(&self, request: &HttpRequest) -> Result<(), Problem> {
-        let counted = self.sign_ins.count(&address_of(request));
+        let counted = self.sign_ins.count(&self.client_address(request));
         counted.map_err(|wait| Problem::rate_limited("too many sign-ins from this address", wait))
     }
 
@@ -215,7 +234,7 @@ impl Admission {
             tenant: tenant.into(),
             kind,
             subject: subject.into(),
-            address: address_of(request).to_string().into(),
+            address: self.client_address(request).to_string().into(),
         };
         self.service.audit_service().note(action, correlation_of(request));
     }
@@ -268,15 +287,11 @@ impl Admission {
     /// Rejects an invalid token and counts it against the limit of the client's address.
     fn refuse(&self, request: &HttpRequest, error: TokenError) -> Problem {
         self.record(ActivityKind::TokensRefused, None, request);
-        match self.invalid_tokens.count(&address_of(request)) {
+        match self.invalid_tokens.count(&self.client_address(request)) {
             Ok(()) => error.into(),
             Err(wait) => Problem::rate_limited("too many invalid tokens from this address", wait),
         }
     }
-}
-
-fn address_of(request: &HttpRequest) -> IpAddr {
-    request.peer_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip())
 }
 
 fn correlation_of(request: &HttpRequest) -> Arc<str> {

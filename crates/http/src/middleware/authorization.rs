@@ -7,7 +7,7 @@
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::StatusCode;
-use actix_web::http::header::{AUTHORIZATION, Allow, HOST, HeaderMap, HeaderName, ORIGIN};
+use actix_web::http::header::{AUTHORIZATION, Allow};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse};
@@ -88,8 +88,10 @@ async fn authenticate(
     request: &HttpRequest,
     shared: &Data<Shared>,
 ) -> Result<Option<(Principal, Credential)>, Error> {
-    if access.is_page() && !request.method().is_safe() && !is_same_origin(request.headers()) {
-        return Err(Problem::bad_header("this form was not submitted from a page of this site").into());
+    if access.is_page() && !request.method().is_safe() && !shared.site.is_same_origin(request) {
+        let detail = "this form was not submitted from a page of this site; behind a proxy, the node's \
+                      public_url must be the address in the browser";
+        return Err(Problem::bad_header(detail).into());
     }
     match access {
         Access::Public | Access::PublicPage => Ok(None),
@@ -160,13 +162,4 @@ async fn authorize(
 /// A problem in the form that the route's clients read.
 fn refusal(access: Access, problem: Problem) -> Error {
     if access.is_page() { dashboard::refusal(problem) } else { problem.into() }
-}
-
-/// Whether a form was sent by a page of this site, according to the browser.
-fn is_same_origin(headers: &HeaderMap) -> bool {
-    let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("-"));
-    let site = text(HeaderName::from_static("sec-fetch-site"));
-    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
-    site.is_none_or(|site| matches!(site, "same-origin" | "none"))
-        && origin.is_none_or(|host| Some(host) == text(HOST))
 }

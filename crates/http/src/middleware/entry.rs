@@ -14,7 +14,7 @@ use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderVal
 use actix_web::http::{Method, StatusCode, Uri};
 use actix_web::middleware::Next;
 use actix_web::web::{self, Bytes};
-use actix_web::{Error, HttpMessage as _, HttpRequest};
+use actix_web::{Error, HttpMessage as _};
 use escapement_security::Principal;
 use escapement_service::Service;
 use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Spans, StatusClass};
@@ -24,6 +24,7 @@ use super::forwarding::{self, Forwarder};
 use crate::dashboard::OpenPages;
 use crate::problem::Problem;
 use crate::router;
+use crate::site::Site;
 
 pub(crate) const CORRELATION_ID: HeaderName = HeaderName::from_static("x-correlation-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -38,8 +39,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) spans: Spans,
     pub(crate) forwarder: Forwarder,
-    /// Whether clients come over TLS.
-    pub(crate) over_tls: bool,
+    pub(crate) site: Site,
     /// The pages that listen for changes.
     pub(crate) open_pages: OpenPages,
     /// The identity provider for dashboard sign-in.
@@ -55,12 +55,6 @@ impl Shared {
         return Option::as_ref(&self.identity_provider.get()).map(|provider| provider.name().to_owned());
         #[cfg(not(feature = "oidc"))]
         None
-    }
-
-    /// This site's origin as the client sees it.
-    pub(crate) fn site(&self, request: &HttpRequest) -> String {
-        let info = request.connection_info();
-        format!("{}://{}", if self.over_tls { "https" } else { info.scheme() }, info.host())
     }
 }
 
@@ -103,10 +97,12 @@ pub(crate) async fn handle_request(
     if wants_head {
         request.head_mut().method = Method::GET;
     }
-    normalize_path(&mut request);
+    normalize_path(&mut request, &shared.site);
     request.extensions_mut().insert(correlation.clone());
-    let response = RequestSpan::during(traced.as_ref(), next.call(request)).await?.map_into_boxed_body();
-    log_request(&response, &correlation);
+    let handling = shared.site.scope(RequestSpan::during(traced.as_ref(), next.call(request)));
+    let mut response = handling.await?.map_into_boxed_body();
+    shared.site.add_base_to_location(response.headers_mut());
+    log_request(&response, &correlation, &shared.admission);
     if response.status() == StatusCode::FORBIDDEN
         && let Some(principal) = response.request().extensions().get::<Principal>()
     {
@@ -127,22 +123,21 @@ pub(crate) async fn handle_request(
 }
 
 /// Logs a request: errors at `info`, everything else at `debug`.
-fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId) {
+fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId, admission: &Admission) {
     let request = response.request();
     let status = response.status();
     let is_refused = status.is_client_error() || status.is_server_error();
     if !is_refused && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
-    let from = request.peer_addr().map(|peer| peer.ip().to_string()).unwrap_or_default();
+    let from = admission.client_address(request).to_string();
     let extensions = request.extensions();
     let by =
         extensions.get::<Principal>().map(|principal| format!("{}/{}", principal.tenant, principal.subject));
     let by = by.unwrap_or_default();
     let method = request.method();
-    // The path of a ping holds its credential.
-    let path =
-        if request.path().starts_with("/ping/") { router::route_label(request) } else { request.path() };
+    // The path of a ping holds its credential, also if a proxy has passed on an unknown prefix.
+    let path = if request.path().contains("/ping/") { router::route_label(request) } else { request.path() };
     if is_refused {
         let outcome = if status.is_server_error() { "failed" } else { "rejected" };
         tracing::info!(correlation_id = %correlation, %method, path, by, from, status = status.as_u16(), "request {outcome}");
@@ -151,12 +146,13 @@ fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId)
     }
 }
 
-/// `/api/v1/…` is `/api/…`, and a path is the same with and without its trailing slash.
-fn normalize_path(request: &mut ServiceRequest) {
+/// `/api/v1/…` is `/api/…`, and a path is the same with and without its trailing slash and the base path.
+fn normalize_path(request: &mut ServiceRequest, site: &Site) {
     let path = request.uri().path();
-    let unversioned = match path.strip_prefix("/api/v1") {
+    let route = site.route_of(path);
+    let unversioned = match route.strip_prefix("/api/v1") {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => Cow::Owned(format!("/api{rest}")),
-        _ => Cow::Borrowed(path),
+        _ => Cow::Borrowed(route),
     };
     let trimmed = match unversioned.strip_suffix('/') {
         Some(trimmed) if !trimmed.is_empty() => trimmed,

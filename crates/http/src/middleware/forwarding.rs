@@ -16,6 +16,7 @@ use actix_web::body::BoxBody;
 use actix_web::dev::ServiceResponse;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, TRANSFER_ENCODING};
+use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use escapement_security::certificates;
 use escapement_security::reloadable::Reloadable;
@@ -27,7 +28,8 @@ use reqwest::{Client, RequestBuilder, Response, redirect, retry};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::entry::CORRELATION_ID;
+use super::client_address::{self, SIGNED_CLIENT};
+use super::entry::{CORRELATION_ID, Shared};
 use crate::path_parameters::text_in;
 use crate::problem::Problem;
 use crate::request::IDEMPOTENCY_KEY;
@@ -136,7 +138,7 @@ impl Forwarder {
     }
 
     /// Builds the same request for another node.
-    fn build_request(&self, api: &str, request: &HttpRequest) -> Option<RequestBuilder> {
+    pub(crate) fn build_request(&self, api: &str, request: &HttpRequest) -> Option<RequestBuilder> {
         let url = format!("{}://{api}{}", self.scheme, target(request)?);
         let method = reqwest::Method::from_bytes(request.method().as_str().as_bytes()).ok()?;
         let mut outgoing = self.client.get().request(method, url).header(FORWARDED_HEADER, "1");
@@ -147,7 +149,16 @@ impl Forwarder {
                 outgoing = outgoing.header(name, value.as_bytes());
             }
         }
-        Some(outgoing)
+        let admission = &request.app_data::<Data<Shared>>()?.admission;
+        let client = admission.client_address(request);
+        let secret = admission.secret_for(client_address::PURPOSE);
+        if let Some(signed) =
+            secret.and_then(|secret| client_address::sign(client, request.headers(), &secret))
+        {
+            outgoing = outgoing.header(SIGNED_CLIENT, signed);
+        }
+        // For nodes that share no secret, and list each other as trusted proxies.
+        Some(outgoing.header("x-forwarded-for", client.to_string()))
     }
 }
 
@@ -209,8 +220,8 @@ fn may_be_forwarded(request: &HttpRequest) -> bool {
 async fn relay(peer_response: Response) -> Option<HttpResponse> {
     let status = StatusCode::from_u16(peer_response.status().as_u16()).ok()?;
     let mut relayed = HttpResponse::build(status);
-    for name in [CONTENT_TYPE, ETAG] {
-        if let Some(value) = peer_response.headers().get(name.as_str()) {
+    for name in [CONTENT_TYPE.as_str(), ETAG.as_str(), "x-accel-buffering"] {
+        if let Some(value) = peer_response.headers().get(name) {
             relayed.insert_header((name, value.as_bytes()));
         }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod authentication;
 pub(crate) mod authorization;
+mod client_address;
 pub(crate) mod entry;
 pub(crate) mod forwarding;
 pub(crate) mod limited_keys;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actix_web::HttpMessage as _;
 use actix_web::http::Method;
 use actix_web::test::{TestRequest, call_service, read_body};
 use escapement_domain::command::Programs;
@@ -67,6 +68,22 @@ async fn a_node_without_history_relays_the_response_of_another_node() {
     let page = pair.returned.get("/api/executions/?limit=1").await.expect(200);
     assert_eq!(items(&page).len(), 1);
     pair.server.stop().await;
+}
+
+#[actix_web::test]
+async fn a_forwarded_request_names_its_client_to_the_other_node() {
+    let api = Api::start();
+    api.shared.admission.trust_proxies(vec!["10.0.0.1".parse().expect("an address")]);
+    let from = |peer: &str| TestRequest::default().peer_addr(peer.parse().expect("an address"));
+    let received = from("10.0.0.1:1").insert_header(("X-Forwarded-For", "198.51.100.9, 192.0.2.1"));
+    let received = received.app_data(api.shared.clone()).to_http_request();
+    received.extensions_mut().insert(&crate::router::RESOURCES[0]);
+    let sent = api.shared.forwarder.build_request("node.example:7070", &received).expect("a request");
+    let sent = sent.build().expect("valid");
+    let headers = sent.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let arrived = headers.fold(from("10.0.0.2:1"), TestRequest::insert_header).to_http_request();
+    assert_eq!(api.shared.admission.client_address(&arrived).to_string(), "192.0.2.1");
+    tokio::task::yield_now().await;
 }
 
 #[actix_web::test]

@@ -20,6 +20,7 @@ mod notifications;
 mod occurrences;
 mod openapi;
 mod pings;
+mod proxy;
 mod publications;
 mod revocation;
 mod runs;
@@ -48,6 +49,7 @@ use super::router;
 use crate::middleware::authentication::Admission;
 use crate::middleware::entry::{Shared, handle_request};
 use crate::middleware::forwarding::Forwarder;
+use crate::site::Site;
 
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
 
@@ -84,7 +86,13 @@ pub(crate) struct Reply {
 
 impl Api {
     pub(crate) fn start() -> Self {
-        Self::assemble(Keys::from_bytes(SECRET).expect("a key"), None)
+        Self::assemble(Keys::from_bytes(SECRET).expect("a key"), None, Site::default())
+    }
+
+    /// A node with a public URL.
+    pub(crate) fn behind(public_url: &str) -> Self {
+        let site = Site::new(Some(&public_url.parse().expect("a URL")), false);
+        Self::assemble(Keys::from_bytes(SECRET).expect("a key"), None, site)
     }
 
     /// A node in the newest format, with a custom role for each permission that is named after it.
@@ -96,13 +104,16 @@ impl Api {
             roles: CustomRoles(Permission::ALL.iter().map(role).collect()),
             ..TrustSettings::default()
         };
-        let api =
-            Self::assemble(Keys::from_bytes(SECRET).expect("a key").trusting(trusted), requests_per_second);
+        let api = Self::assemble(
+            Keys::from_bytes(SECRET).expect("a key").trusting(trusted),
+            requests_per_second,
+            Site::default(),
+        );
         assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
         api
     }
 
-    fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>) -> Self {
+    fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
         let node = TestNode::start();
         let shared = Shared {
             spans: Spans::default(),
@@ -111,7 +122,7 @@ impl Api {
             admission: Admission::new(&node.service, keys.clone(), requests_per_second, None),
             metrics: Metrics::new(1),
             forwarder: Forwarder::new(None).expect("a client"),
-            over_tls: false,
+            site,
             #[cfg(feature = "oidc")]
             identity_provider: Default::default(),
         };

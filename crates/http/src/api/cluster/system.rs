@@ -14,6 +14,7 @@ use crate::middleware::entry::Shared;
 use crate::openapi::served;
 use crate::problem::Problem;
 use crate::request::Call;
+use crate::site;
 
 /// A node's health.
 #[derive(Debug, Serialize, ToSchema)]
@@ -52,7 +53,13 @@ pub(crate) async fn metrics(_: Call, shared: web::Data<Shared>) -> HttpResponse 
 pub(crate) async fn openapi() -> Result<HttpResponse, actix_web::Error> {
     static DOCUMENT: OnceLock<String> = OnceLock::new();
     let document = DOCUMENT.get_or_init(served);
-    Ok(HttpResponse::Ok().content_type("application/json").body(document.as_str()))
+    let base = site::base();
+    if base.is_empty() {
+        return Ok(HttpResponse::Ok().content_type("application/json").body(document.as_str()));
+    }
+    let mut document: serde_json::Value = serde_json::from_str(document)?;
+    document["servers"] = json!([{ "url": &*base }]);
+    Ok(HttpResponse::Ok().json(document))
 }
 
 /// Returns the public key with which the cluster signs event log checkpoints and tokens for task targets.

@@ -5,12 +5,16 @@ const live = document.getElementById("live");
 const isStill = form || document.querySelector("[data-still]");
 const clock = () => new Date().toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
 const say = (...text) => { if (live && live.textContent !== text.map((part) => part.textContent ?? part).join("")) live.replaceChildren(...text); };
-const others = (live?.dataset.nodes ?? "").split(" ").filter((node) => node && node !== location.origin);
+// The path under which a proxy serves the dashboard, or "".
+const base = new URL("..", import.meta.url).pathname.slice(0, -1);
+// Behind a proxy, the proxy chooses another node.
+const isProxied = live?.dataset.proxy === location.origin;
+const others = (isProxied ? "" : live?.dataset.nodes ?? "").split(" ").filter((node) => node && node !== location.origin);
 
 // Times are those of this browser's zone until somebody says another one.
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 if (zone && zone !== "UTC" && !/(^|; )zone=/.test(document.cookie)) {
-  document.cookie = `zone=${zone}; path=/; samesite=strict; max-age=31536000`;
+  document.cookie = `zone=${zone}; path=${base || "/"}; samesite=strict; max-age=31536000${location.protocol === "https:" ? "; secure" : ""}`;
   if (document.cookie.includes("zone=") && !form) location.reload();
 }
 
@@ -72,14 +76,14 @@ async function lookAround() {
 // The node redirects to the sign-in page once the session's token is revoked or has expired.
 async function isSignedOut() {
   try {
-    return (await fetch("/live", { method: "HEAD", redirect: "manual", signal: AbortSignal.timeout(2000) })).type === "opaqueredirect";
+    return (await fetch(`${base}/live`, { method: "HEAD", redirect: "manual", signal: AbortSignal.timeout(2000) })).type === "opaqueredirect";
   } catch {
     return false;
   }
 }
 
 function listen() {
-  const stream = new EventSource("/live");
+  const stream = new EventSource(`${base}/live`);
   stream.onopen = () => {
     lostAt = "";
     say("Live: this page changes by itself");
@@ -99,7 +103,7 @@ function listen() {
       clearTimeout(retry);
       stream.close();
       lostAt = "";
-      say(`Signed out at ${clock()}: `, Object.assign(document.createElement("a"), { href: "/", textContent: "sign in again" }));
+      say(`Signed out at ${clock()}: `, Object.assign(document.createElement("a"), { href: `${base}/`, textContent: "sign in again" }));
     }
   };
 }
@@ -160,5 +164,5 @@ document.addEventListener("keydown", (event) => {
   if (event.key === "?") document.getElementById("keys")?.showModal();
   const way = ways[last + event.key];
   last = event.key;
-  if (way) location.assign(way);
+  if (way) location.assign(base + way);
 });
