@@ -3,11 +3,15 @@
 //! A compressed body is stored decompressed. Invariant: the body is read to its end, because a target may
 //! abort its work if the connection closes. Memory use is still bounded.
 
+use std::error::Error as _;
+use std::io;
+
 use escapement_domain::limits::RESULT_BYTES_MAX;
 use escapement_formats::json;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper::{Response, StatusCode, header};
+use hyper::http::response::Parts;
+use hyper::{Response, StatusCode, Version, header};
 
 use super::super::items;
 use super::super::mask::{Ending, Mask};
@@ -38,7 +42,12 @@ impl Body {
         let mut bytes = Vec::new();
         let mut length = 0;
         while let Some(frame) = body.frame().await {
-            let Ok(chunk) = frame?.into_data() else { continue };
+            let frame = match frame {
+                // Many servers omit TLS's close_notify, and other clients accept that.
+                Err(error) if ends_at_close(&head) && is_unexpected_eof(&error) => break,
+                frame => frame?,
+            };
+            let Ok(chunk) = frame.into_data() else { continue };
             let capacity = RESULT_BYTES_MAX + CODING_BYTES - bytes.len();
             bytes.extend_from_slice(&chunk[..chunk.len().min(capacity)]);
             length += chunk.len() as u64;
@@ -90,6 +99,22 @@ impl Body {
         let truncated = if cut || !is_whole { r#","truncated":true"# } else { "" };
         format!(r#"{{"status":{status},"body":{string}{truncated}}}"#)
     }
+}
+
+/// Whether only the closing of the connection marks the end of the body (RFC 9112, 6.3).
+fn ends_at_close(head: &Parts) -> bool {
+    if head.version >= Version::HTTP_2 {
+        return false;
+    }
+    match head.headers.get_all(header::TRANSFER_ENCODING).into_iter().next_back() {
+        Some(codings) => !codings.as_bytes().to_ascii_lowercase().trim_ascii_end().ends_with(b"chunked"),
+        None => !head.headers.contains_key(header::CONTENT_LENGTH),
+    }
+}
+
+fn is_unexpected_eof(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+    cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 /// Returns `text` as a JSON string of at most `capacity` bytes, and whether it was truncated.

@@ -269,3 +269,46 @@ async fn an_unprocessed_request_is_resent() {
     let (connections, requests) = over_http2(FirstRequest::AnswersAndGoesAway).await;
     assert!(connections > 1 && requests == 6, "{connections} connections, {requests} requests");
 }
+
+/// Calls an HTTPS target that sends `response` and then closes its socket without `close_notify`.
+async fn call_closed_abruptly(response: &str) -> AttemptEnd {
+    let (acceptor, trusting, _directory) = secured("http/1.1");
+    let pair = Pair::new("https", &trusting).await;
+    let call = pair.call();
+    let mut connection = acceptor.accept(pair.accept().await).await.expect("TLS");
+    read_request(&mut connection).await;
+    connection.write_all(response.as_bytes()).await.expect("sent");
+    connection.flush().await.expect("sent");
+    drop(connection);
+    soon(call).await.expect("no panic").end
+}
+
+#[tokio::test]
+async fn a_complete_response_needs_no_close_notify() {
+    let long = format!("HTTP/1.1 200 OK\r\n\r\n[1{}]", " ".repeat(12_000));
+    for (response, body) in [
+        ("HTTP/1.0 200 OK\r\n\r\n[1]", serde_json::json!([1])),
+        ("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n", serde_json::Value::Null),
+        ("HTTP/1.1 200 OK\r\ntransfer-encoding: identity\r\n\r\n[1]", serde_json::json!([1])),
+        ("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n[1]", serde_json::json!([1])),
+        (long.as_str(), serde_json::json!([1])),
+    ] {
+        let end = call_closed_abruptly(response).await;
+        let AttemptEnd::Succeeded { result: Some(result) } = end else { panic!("{response:.60}: {end:?}") };
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&result).expect("JSON")["body"], body);
+    }
+}
+
+#[tokio::test]
+async fn a_truncated_response_fails_without_close_notify_too() {
+    for response in [
+        "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n[1]",
+        "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n3\r\n[1]\r\n",
+        "HTTP/1.1 200 OK\r\ntransfer-encoding: gzip, Chunked\r\n\r\n9\r\n[1]",
+        "HTTP/1.1 200 OK\r\ncontent-ty",
+    ] {
+        let end = call_closed_abruptly(response).await;
+        let AttemptEnd::Failed(failure) = end else { panic!("{response}: {end:?}") };
+        assert_eq!(failure.class, FailureClass::Connection, "{}", failure.error);
+    }
+}
