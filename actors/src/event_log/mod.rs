@@ -4,9 +4,9 @@
 //! append-only files that become immutable at a size limit. The open block stays in memory.
 //!
 //! Invariants: a record is appended only after the one it is chained to; a duplicate is compared with the
-//! stored record; nothing is appended past a gap. Block boundaries depend only on the records, never on flush
-//! timing. A pruned hash chain starts after the record that its [compaction snapshot](StoredBase) names.
-//! Does not contain: the meaning of records.
+//! stored record unless that is archived; nothing is appended past a gap. Block boundaries depend only on the
+//! records, never on flush timing. A pruned hash chain starts after the record that its
+//! [compaction snapshot](StoredBase) names. Does not contain: the meaning of records.
 
 mod base;
 pub(crate) mod block;
@@ -282,6 +282,13 @@ impl EventLog {
             return Ok(());
         }
         let head = self.head(tenant);
+        // A restart replays old entries, and must not depend on the archive. A node that has diverged is still
+        // caught at a later record, whose hash covers this one.
+        let is_archived =
+            || self.segments().is_some_and(|segments| segments.is_archived(tenant, made.sequence));
+        if made.sequence < head.sequence && is_archived() {
+            return Ok(());
+        }
         let stored =
             if head.sequence == made.sequence { Ok(head.hash) } else { self.hash(tenant, made.sequence) };
         let stored = match stored {

@@ -36,6 +36,9 @@ pub(super) struct Segments {
     indexes: Mutex<BlockIndexCache>,
     /// Held while writing files.
     write_lock: Mutex<()>,
+    /// Held while finished segments are archived, replaced or removed, and taken before `write_lock`. An
+    /// upload holds only this lock, so that a slow archive does not delay new events.
+    archive_lock: Mutex<()>,
 }
 
 /// A segment's length and the positions of its blocks.
@@ -108,8 +111,9 @@ impl Segments {
                 segment_set.clear_up_to(*tenant, base.header().chain(*tenant).0.sequence);
             }
         }
-        let (indexes, write_lock) = Default::default();
-        Ok(Self { files, segment_sets: RwLock::new(segment_sets), damage, cut_at, indexes, write_lock })
+        let (indexes, write_lock, archive_lock) = Default::default();
+        let segment_sets = RwLock::new(segment_sets);
+        Ok(Self { files, segment_sets, damage, cut_at, indexes, write_lock, archive_lock })
     }
 
     /// Opens the newest compaction snapshot.
@@ -132,12 +136,24 @@ impl Segments {
 
     /// Archives a finished segment, if there is an archive.
     pub(super) fn archive(&self, tenant: TenantId, first: u64, segment: &Segment) -> io::Result<bool> {
-        let _write_guard = self.write_lock.lock();
+        let _archive_guard = self.archive_lock.lock();
         self.files.archive(&segment_set::segment(tenant, first, segment))
+    }
+
+    /// Whether a record is only in the archive.
+    pub(super) fn is_archived(&self, tenant: TenantId, sequence: u64) -> bool {
+        let segment_sets = self.segment_sets.read();
+        let found = segment_sets.get(&tenant).and_then(|set| set.segments.range(..=sequence).next_back());
+        found.is_some_and(|(first, segment)| {
+            segment.finished
+                && sequence <= segment.last
+                && self.files.is_archived(&segment_set::segment(tenant, *first, segment))
+        })
     }
 
     /// Removes a tenant's finished segments that end at or before `last`.
     pub(super) fn remove_up_to(&self, tenant: TenantId, last: u64) -> io::Result<()> {
+        let _archive_guard = self.archive_lock.lock();
         let _write_guard = self.write_lock.lock();
         let mut segment_sets = self.segment_sets.write();
         let Some(segment_set) = segment_sets.get_mut(&tenant) else { return Ok(()) };
@@ -291,6 +307,7 @@ impl Segments {
 
     /// Runs `work` while no files are written.
     pub(super) fn with_writes_paused<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _archive_guard = self.archive_lock.lock();
         let _write_guard = self.write_lock.lock();
         work()
     }
@@ -310,6 +327,7 @@ impl Segments {
         let mut from = 0;
         loop {
             // Lock per file, so that appends wait for one file at most.
+            let _archive_guard = self.archive_lock.lock();
             let _write_guard = self.write_lock.lock();
             let next = self.within(tenant, |segment_set| {
                 Ok(segment_set.segments.range(from..before).next().map(|(first, segment)| (*first, *segment)))
@@ -326,7 +344,8 @@ impl Segments {
     fn erase_in(&self, tenant: TenantId, first: u64, segment: &Segment, before: u64) -> io::Result<()> {
         let name = segment_set::segment(tenant, first, segment);
         let new = format!("{name}.anew");
-        let was_archived = self.files.is_archived(&name);
+        // After a failed upload, the erased file is local and the archive still has the original.
+        let was_archived = self.files.has_archived_version(&name)?;
         let blocks = self.map(tenant, first, segment)?;
         let mut firsts = blocks.iter().map(|block| block.first);
         let length = frames::rewrite(&*self.files, Some(tenant), &name, &blocks, &new, |packed| {

@@ -89,6 +89,13 @@ pub trait Files: Send + Sync + 'static {
     fn is_archived(&self, _file: &str) -> bool {
         false
     }
+    /// Whether the archive has a version of a file, which is outdated if the file was rewritten locally.
+    ///
+    /// # Errors
+    /// Any disk error.
+    fn has_archived_version(&self, file: &str) -> io::Result<bool> {
+        Ok(self.is_archived(file))
+    }
     /// Whether damaged files are quarantined and repaired. Otherwise damage is only an error for the reader.
     fn has_quarantine(&self) -> bool {
         false

@@ -18,7 +18,7 @@ const GLOBEX: TenantId = TenantId(2);
 const PLANTED: &str = "hippopotamus";
 
 /// Returns the files that contain the marker.
-fn files_with_marker(files: &FakeFiles) -> Vec<String> {
+pub(super) fn files_with_marker(files: &FakeFiles) -> Vec<String> {
     let names = ["events", "output"].map(|folder| {
         let found = files.list(folder).expect("memory").into_iter();
         found.map(move |(name, _)| format!("{folder}/{name}"))
@@ -41,7 +41,7 @@ fn texts(projections: &Projections, execution: ExecutionId) -> Vec<String> {
 }
 
 /// A tenant that fills files, and is deleted beside another one.
-async fn deleted(projections: &Projections, world: &mut World, files: &FakeFiles) -> Deletion {
+pub(super) async fn deleted(projections: &Projections, world: &mut World, files: &FakeFiles) -> Deletion {
     world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     world.join(8);
     let planted = Definition { name: PLANTED.into(), ..world::definition() };

@@ -1,5 +1,6 @@
 //! The read models and the event log, one claim per test.
 
+mod archiving;
 mod catching_up;
 mod disk;
 mod erasing;

@@ -1,5 +1,5 @@
 //! An archive in a bucket. Objects are fetched whole and cached, because events are read sequentially in
-//! small parts.
+//! small parts. Only this node writes below its prefix, so only its own uploads can outdate the cache.
 //!
 //! Credentials, region and endpoint come from the standard environment variables (`AWS_ACCESS_KEY_ID`,
 //! `AWS_SECRET_ACCESS_KEY`, `AWS_REGION`, `AWS_ENDPOINT`, `AWS_ALLOW_HTTP`).
@@ -25,13 +25,26 @@ use super::archive::Archive;
 const CACHED_OBJECTS: usize = 4;
 /// The timeout of one request, and of all its retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long listings fail at once after one has failed. A starting node lists several times, and must not
+/// wait for a timeout each time.
+const LISTING_PAUSE: Duration = Duration::from_secs(30);
+
+/// Recently read objects.
+#[derive(Default)]
+struct ObjectCache {
+    /// Newest first.
+    objects: VecDeque<(String, Bytes)>,
+    /// The number of finished uploads. A download that overlaps one may be outdated, and is not cached.
+    uploads: u64,
+}
 
 /// Files in a bucket.
 pub(super) struct BucketArchive {
     store: Arc<dyn ObjectStore>,
     prefix: String,
-    /// Recently read objects, newest first.
-    cache: Mutex<VecDeque<(String, Bytes)>>,
+    cache: Mutex<ObjectCache>,
+    /// The error of a listing within the last [`LISTING_PAUSE`].
+    listing_error: Arc<Mutex<Option<String>>>,
     /// Runs requests while the caller blocks. `Some` until the archive is dropped.
     runtime: Option<Runtime>,
 }
@@ -78,7 +91,8 @@ impl BucketArchive {
             .thread_name("archive")
             .enable_all()
             .build()?;
-        Ok(Self { store, prefix: prefix.into(), cache: Mutex::default(), runtime: Some(runtime) })
+        let (cache, listing_error) = Default::default();
+        Ok(Self { store, prefix: prefix.into(), cache, listing_error, runtime: Some(runtime) })
     }
 
     fn key(&self, file: &str) -> Key {
@@ -103,24 +117,43 @@ impl BucketArchive {
     }
 
     fn whole(&self, file: &str) -> io::Result<Bytes> {
-        if let Some((_, bytes)) = self.cache.lock().iter().find(|(name, _)| name == file) {
+        let cache = self.cache.lock();
+        if let Some((_, bytes)) = cache.objects.iter().find(|(name, _)| name == file) {
             return Ok(bytes.clone());
         }
+        let uploads = cache.uploads;
+        drop(cache);
         let store = self.store.clone();
         let key = self.key(file);
         let bytes = self.wait(async move { store.get(&key).await?.bytes().await })?;
         let mut cache = self.cache.lock();
-        cache.push_front((file.to_owned(), bytes.clone()));
-        cache.truncate(CACHED_OBJECTS);
+        if cache.uploads == uploads {
+            cache.objects.push_front((file.to_owned(), bytes.clone()));
+            cache.objects.truncate(CACHED_OBJECTS);
+        }
         Ok(bytes)
+    }
+
+    fn pause_listings(&self, error: &io::Error) {
+        let Some(runtime) = &self.runtime else { return };
+        *self.listing_error.lock() = Some(error.to_string());
+        let listing_error = self.listing_error.clone();
+        runtime.spawn(async move {
+            tokio::time::sleep(LISTING_PAUSE).await;
+            *listing_error.lock() = None;
+        });
     }
 }
 
 impl Archive for BucketArchive {
     fn list(&self, folder: &str) -> io::Result<BTreeMap<String, u64>> {
+        if let Some(error) = self.listing_error.lock().clone() {
+            return Err(io::Error::other(error));
+        }
         let store = self.store.clone();
         let key = self.key(folder);
-        let found = self.wait(async move { store.list(Some(&key)).try_collect::<Vec<_>>().await })?;
+        let found = self.wait(async move { store.list(Some(&key)).try_collect::<Vec<_>>().await });
+        let found = found.inspect_err(|error| self.pause_listings(error))?;
         let named =
             |object: object_store::ObjectMeta| Some((object.location.filename()?.to_owned(), object.size));
         Ok(found.into_iter().filter_map(named).collect())
@@ -136,7 +169,12 @@ impl Archive for BucketArchive {
         let store = self.store.clone();
         let key = self.key(file);
         let bytes = std::fs::read(from)?;
-        self.wait(async move { store.put(&key, bytes.into()).await.map(drop) })
+        let stored = self.wait(async move { store.put(&key, bytes.into()).await.map(drop) });
+        // An upload that reports an error may still have replaced the object.
+        let mut cache = self.cache.lock();
+        cache.objects.retain(|(name, _)| name != file);
+        cache.uploads += 1;
+        stored
     }
 }
 
@@ -160,5 +198,16 @@ mod tests {
         assert_eq!(archive.read("events/a.events", 8, 99).expect("it exists"), b"89");
         let gone = archive.read("events/c", 0, 1).expect_err("there is none");
         assert_eq!(gone.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_replaced_object_is_not_read_from_the_cache() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let archive = BucketArchive::of(Arc::new(InMemory::new()), "node-1").expect("a runtime");
+        for contents in ["personal data", "erased"] {
+            std::fs::write(&file, contents).expect("written");
+            archive.put("events/a.events", file.path()).expect("stored");
+            assert_eq!(archive.read("events/a.events", 0, 99).expect("it exists"), contents.as_bytes());
+        }
     }
 }

@@ -242,6 +242,14 @@ impl Files for DiskFiles {
         self.archive.is_some() && !self.root.join(file).exists()
     }
 
+    fn has_archived_version(&self, file: &str) -> io::Result<bool> {
+        let (Some(_), Some((folder, name))) = (&self.archive, file.rsplit_once('/')) else {
+            return Ok(false);
+        };
+        let known = Catalogue::below(&self.root).of(folder)?;
+        Ok(self.is_archived(file) || known.is_some_and(|known| known.contains_key(name)))
+    }
+
     fn has_quarantine(&self) -> bool {
         self.has_quarantine
     }
@@ -331,6 +339,11 @@ mod tests {
         files.read("folder/old", 0, 9).expect_err("it is away");
         std::fs::rename(archive.path().with_extension("away"), archive.path()).expect("moved");
         assert_eq!(files.read("folder/old", 0, 9).expect("readable"), b"old");
+        // A local replacement hides the archived version, which still exists.
+        files.append("folder/old", 0, b"rewritten").expect("written");
+        assert!(!files.is_archived("folder/old"));
+        assert!(files.has_archived_version("folder/old").expect("readable"));
+        assert!(!files.has_archived_version("folder/new").expect("readable"));
         // A failed archive operation loses no local file.
         let lost = DiskFiles::below(here.path())
             .with_archive(Some(&ArchiveLocation::Directory(here.path().join("folder/new/none"))))
