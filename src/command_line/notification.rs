@@ -35,7 +35,7 @@ Without --event, one message is sent when a task fails permanently, times out, i
   { \"events\": [\"TaskFailed\", \"TaskLate\"], \"tasks\": {\"labels\": {\"team\": \"qa\"}}, \"after_failures\": 2,
     \"remind_every\": \"4h\", \"channel\": {\"type\": \"program\", \"program\": \"/usr/local/bin/page\"} }
 
-Email requires `email.server` in the cluster's configuration. An existing notification with this name is replaced.";
+Email requires `email.server` in the configuration (`escapement dev --config FILE` for a development node). An existing notification with this name is replaced.";
 
 /// Commands on notifications.
 #[derive(Debug, Subcommand)]
@@ -285,7 +285,11 @@ impl NotificationCommand {
             Self::Put(options) => {
                 let request =
                     Request::put(options.notification.path()).with_fresh_key()?.body(options.body()?);
-                screen.response(&client.execute(&request).await?, put)
+                let response = client.execute(&request).await?;
+                for warning in response.parse::<Notification>()?.warnings {
+                    note(&format!("warning: {}", visible(&warning)));
+                }
+                screen.response(&response, put)
             }
             Self::List(options) => {
                 screen.list(&client.execute(&options.request("notifications")).await?, table)

@@ -15,13 +15,16 @@ use escapement_security::WrappedKeysError;
 use escapement_store::EncryptionError;
 
 use super::failure::Failure;
-use crate::runtime::{DevOptions, RunError, ServerOptions, run_dev, run_server};
+use crate::runtime::{DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
 
 const DEV_EXAMPLES: &str = "Examples:
   escapement dev
   escapement dev --listen 127.0.0.1:8080 --data /tmp/trial
+  escapement dev --config dev.toml
 
-The first start generates keys in the data directory and writes an admin token to admin.token there. Commands run in the parent directory of ./data find it automatically. Tasks on a development node may call loopback addresses and run any program: never expose such a node.";
+The first start generates keys in the data directory and writes an admin token to admin.token there. Commands run in the parent directory of ./data find it automatically. Tasks on a development node may call loopback addresses and run any program: never expose such a node.
+
+The file of --config has the sections of a cluster's configuration, such as [email], and is read once at the start. It cannot have [cluster], [[node]] or [tls], nor name a token key or a master key.";
 
 const SERVER_EXAMPLES: &str = "Examples:
   escapement config check cluster.toml
@@ -40,6 +43,9 @@ pub struct DevCommand {
     /// The data directory
     #[arg(long, value_name = "DIR", default_value = "./data")]
     pub data: PathBuf,
+    /// A configuration file with further settings, such as the mail server
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
     /// Allow a non-loopback address, even though this node can run any program
     #[arg(long)]
     pub insecure_listen: bool,
@@ -64,7 +70,7 @@ impl DevCommand {
     pub(super) fn run(self) -> Result<(), Failure> {
         self.check()?;
         let options = DevOptions { listen: self.listen, data: self.data };
-        run_dev(&options).map_err(restart_or_fail)
+        run_dev_with_config(&options, self.config.as_deref()).map_err(restart_or_fail)
     }
 
     /// This node runs any program for anyone with its token, so it must not be exposed by accident.
@@ -128,6 +134,7 @@ mod tests {
         let command = DevCommand {
             listen: parse_listen(listen).expect("an address"),
             data: "data".into(),
+            config: None,
             insecure_listen,
         };
         assert_eq!(command.check().is_ok(), allowed, "{listen}");

@@ -28,6 +28,6 @@ mod service_manager;
 mod settings;
 
 pub(crate) use keys::data_keys;
-pub(crate) use run::unused_by_dev;
 pub use run::{DevOptions, ServerOptions, run_dev, run_server};
+pub(crate) use run::{run_dev_with_config, unused_by_dev};
 pub use run_error::RunError;

@@ -60,6 +60,9 @@ pub struct Notification<Scope = TaskScope, Route = Channel, Step = Escalation> {
     /// Whether one of its calendars holds messages back now. Null while the cluster's format version is below 17.
     #[serde(default)]
     pub in_quiet_hours: Option<bool>,
+    /// In responses to a create or update: why messages cannot be delivered, such as a missing mail server.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The state of an incident that is not resolved.
@@ -258,6 +261,7 @@ impl From<NotificationView> for Notification {
             incidents: view.incidents.into_iter().map(Incident::from).collect(),
             destinations: view.destinations.into_iter().map(Destination::from).collect(),
             in_quiet_hours: view.in_quiet_hours,
+            warnings: Vec::new(),
         }
     }
 }

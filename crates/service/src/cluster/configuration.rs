@@ -91,7 +91,9 @@ impl ClusterService<'_> {
     pub fn reload_configuration(self, caller: &Caller) -> Result<Reloaded, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         let Some(configuration) = &self.deps.configuration else {
-            let reason = "this node runs without a configuration file, so there is nothing to reload".into();
+            let reason = "there is nothing to reload: this node runs without a configuration file, or is a \
+                          development node, which reads its file only when it starts"
+                .into();
             return Err(ClusterError::Refused { reason }.into());
         };
         tracing::info!(by = caller.principal.subject, "reloading the configuration");

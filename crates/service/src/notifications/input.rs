@@ -15,7 +15,7 @@ use crate::limits::gate_input;
 use crate::{NotificationInput, notifications};
 
 /// Response fields that are ignored when a client sends them back.
-const READ_ONLY: [&str; 10] = [
+const READ_ONLY: [&str; 11] = [
     "name",
     "version",
     "updated_at",
@@ -26,6 +26,7 @@ const READ_ONLY: [&str; 10] = [
     "incidents",
     "destinations",
     "in_quiet_hours",
+    "warnings",
 ];
 /// Maximum addresses, names or arguments in one list.
 const LISTED_MAX: usize = 100;

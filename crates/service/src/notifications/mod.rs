@@ -29,6 +29,7 @@ mod signals;
 mod smtp;
 mod test_messages;
 pub(crate) mod undecryptable_channels;
+mod warnings;
 
 pub(crate) use channel::HIDDEN;
 pub use channel::{Channel, Escalation, Routing};

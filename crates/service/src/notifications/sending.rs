@@ -98,6 +98,11 @@ pub trait Messenger: Send + Sync + 'static {
         let temporary = |DeliveryError(error)| DeliveryFailure { error, retry: Retry::WithBackoff };
         self.send_with_warning(channel, message).map_err(temporary).boxed()
     }
+
+    /// Whether it has what it needs to send mail.
+    fn can_send_mail(&self) -> bool {
+        true
+    }
 }
 
 /// Accepts and discards every message.
@@ -252,6 +257,10 @@ fn http_url(url: String) -> Result<String, String> {
 }
 
 impl Messenger for Sender {
+    fn can_send_mail(&self) -> bool {
+        self.0.mail.get().is_some()
+    }
+
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
         self.send_with_warning(channel, message).map_ok(drop).boxed()
     }

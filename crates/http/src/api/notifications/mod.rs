@@ -37,7 +37,8 @@ pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
     let (view, is_new) =
         call.service.notification_service().put_notification(&caller, call.segment("name"), input).await?;
     let location = format!("/api/notifications/{}", view.name);
-    Ok(put_response(is_new, location).json(Notification::from(view)))
+    let warnings = call.service.notification_service().routing_warnings(&view.ways);
+    Ok(put_response(is_new, location).json(Notification { warnings, ..Notification::from(view) }))
 }
 
 /// Lists notifications by name, each with its open incidents and its destinations.
