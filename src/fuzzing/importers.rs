@@ -1,11 +1,16 @@
 //! Fuzz targets for the importers.
 
-use escapement_documents::import::{self, Crontab, Unit};
-use escapement_formats::{text, yaml};
+use escapement_documents::import::{self, CronFormat, CronImport, Crontab, SourceFile, Unit};
+use escapement_formats::text;
 
 use super::seeds;
 
 pub(super) fn crontab(input: &[u8]) -> bool {
+    for format in [CronFormat::System, CronFormat::Anacron] {
+        let mut import = CronImport::new("UTC", Some(format));
+        import.add_bytes("crontab", input);
+        drop(import.finish());
+    }
     let Ok(text) = text::decode(input) else { return false };
     let options = Crontab { source: "crontab", zone: "UTC", is_of_system: false };
     let mut tasks = import::crontab(&text, &options).tasks;
@@ -19,6 +24,7 @@ pub(super) fn crontab_seeds() -> Vec<Vec<u8>> {
     seeds(&[
         "SHELL=/bin/bash\nA = 'b'\nMAILTO=x\nRANDOM_DELAY=5\n# note\n0 2 * * 1-5 cd /a && b \\% %in%put\n@daily b\n",
         "# m h dom mon dow user command\nCRON_TZ=Europe/Berlin\n17 * * * * root run-parts /etc\n@reboot root a\n",
+        "START_HOURS_RANGE=3-22\n7 5 a b \\\n c &\n@daily if [ -x a ]; then flock -n b sh -c 'c \"$(d)\"' 2>&1 & fi\n",
     ])
 }
 
@@ -48,12 +54,12 @@ pub(super) fn calendar_event_seeds() -> Vec<Vec<u8>> {
     seeds(&["Mon..Fri,Sun *-*-* 02:00:00 Europe/Berlin", "*-01,07-1..5/2 0/6:15", "quarterly"])
 }
 
-fn documents(input: &[u8]) -> Vec<serde_json::Value> {
-    text::decode(input).ok().and_then(|text| yaml::read(&text).ok()).unwrap_or_default()
+fn files(input: &[u8]) -> Vec<SourceFile> {
+    text::decode(input).into_iter().map(|text| SourceFile { path: "jobs".into(), text }).collect()
 }
 
 pub(super) fn kubernetes(input: &[u8]) -> bool {
-    !import::kubernetes(&documents(input), "UTC").tasks.is_empty()
+    !import::convert_kubernetes(&files(input), "UTC").tasks.is_empty()
 }
 
 pub(super) fn kubernetes_seeds() -> Vec<Vec<u8>> {
@@ -76,7 +82,7 @@ items:
 }
 
 pub(super) fn dkron(input: &[u8]) -> bool {
-    !import::dkron(&documents(input), "UTC").tasks.is_empty()
+    !import::convert_dkron(&files(input), "UTC").tasks.is_empty()
 }
 
 pub(super) fn dkron_seeds() -> Vec<Vec<u8>> {
