@@ -1,10 +1,10 @@
 //! An archive in a bucket of a real S3 server: SeaweedFS, whose program `weed` must be on the `PATH`.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::encryption::PLANTED;
@@ -58,7 +58,7 @@ impl S3Server {
             .map(|port| Api { address: SocketAddr::from(([127, 0, 0, 1], port)), token: None });
         let process = Node::start(weed, s3.address, &directory.path().join("weed.log"));
         let server = Self { process, filer, s3_port, grpc_ports, _directory: directory };
-        until("the S3 server listens", || s3.try_send("GET", "/status", &[], None).is_ok());
+        until("the S3 server listens", || TcpStream::connect(s3.address).is_ok());
         let created = server.filer.send("POST", "/buckets/archive/", &[], None);
         assert_eq!(created.status, 201, "{}", created.body);
         server
@@ -76,18 +76,28 @@ impl S3Server {
         ]
     }
 
+    /// Returns the body, which is empty if there is no such file. The server keeps the connection open after a
+    /// GET, so the harness's client would wait for its timeout.
+    fn get(&self, path: &str) -> String {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--fail", "--noproxy", "*", "--header", "Accept: application/json"]);
+        curl.arg(format!("http://{}{path}", self.filer.address));
+        run_to_completion(curl, None).out
+    }
+
     /// The paths of the archived event files.
     fn event_files(&self) -> Vec<String> {
-        let listing = self.filer.send("GET", EVENTS, &[("Accept", "application/json")], None);
-        if listing.status == 404 {
-            return Vec::new();
-        }
-        let entries = listing.json()["Entries"].as_array().cloned().unwrap_or_default();
-        entries.iter().map(|entry| text(entry, "FullPath")).collect()
+        let listing: Value = serde_json::from_str(&self.get(EVENTS)).unwrap_or_default();
+        listing["Entries"].as_array().into_iter().flatten().map(|entry| text(entry, "FullPath")).collect()
     }
 
     fn has_marker(&self) -> bool {
-        self.event_files().iter().any(|path| self.filer.send("GET", path, &[], None).body.contains(PLANTED))
+        let objects: Vec<String> = self.event_files().iter().map(|path| self.get(path)).collect();
+        assert!(
+            !objects.is_empty() && objects.iter().all(|object| !object.is_empty()),
+            "objects are readable"
+        );
+        objects.iter().any(|object| object.contains(PLANTED))
     }
 }
 
