@@ -101,7 +101,7 @@ pub fn run_dev(options: &DevOptions) -> Result<(), RunError> {
 ///
 /// # Errors
 /// [`RunError`].
-pub fn run_dev_with_config(options: &DevOptions, file: Option<&Path>) -> Result<(), RunError> {
+pub(crate) fn run_dev_with_config(options: &DevOptions, file: Option<&Path>) -> Result<(), RunError> {
     let unused = unused_by_dev(options.listen);
     let config = match file {
         Some(file) => {
