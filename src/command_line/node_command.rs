@@ -79,7 +79,7 @@ pub(super) enum NodeCommand {
     Get(task::TaskName),
     /// Delete a task
     #[command(hide = true, alias = "delete")]
-    Rm(task::TaskName),
+    Rm(super::task_selection::TaskSelection),
 }
 
 impl NodeCommand {

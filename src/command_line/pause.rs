@@ -5,11 +5,13 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_responses::received::Task;
 use escapement_service::schedules::occurrence_input::Pause;
 
-use super::client::{Client, Request};
+use super::client::Client;
 use super::failure::Failure;
 use super::screen::{Screen, short_time};
-use super::task::{TaskName, changed};
+use super::task::changed;
+use super::task_selection::{TaskOperation, TaskSelection};
 use super::time_input::parse_upcoming;
+use super::zone::Zone;
 
 const PAUSE_EXAMPLES: &str = "Examples:
   escapement task pause nightly
@@ -22,7 +24,7 @@ Occurrences missed during the pause are handled by the task's misfire policy.";
 #[command(after_long_help = PAUSE_EXAMPLES)]
 pub(super) struct PauseOptions {
     #[command(flatten)]
-    task: TaskName,
+    tasks: TaskSelection,
     /// Resume automatically at this time, such as `mon 8:00`, `18:00` or `in 2h`
     #[arg(long, value_name = "TIME", value_parser = parse_upcoming)]
     until: Option<Timestamp>,
@@ -33,20 +35,14 @@ pub(super) struct PauseOptions {
 
 impl PauseOptions {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let path = self.task.find(client).await?.path(&["pause"]);
         let pause = Pause { until: self.until, reason: self.reason };
-        let response = client.execute(&Request::post(path).with_fresh_key()?.json(&pause)?).await?;
-        screen.response(&response, |task: &Task, zone| match &task.paused_until {
-            None => changed("paused", task, zone),
-            Some(until) => {
-                let until = short_time(until, zone);
-                format!(
-                    "paused task {} ({}) until {until} ({})\n",
-                    task.id,
-                    task.definition.name,
-                    zone.name()
-                )
-            }
-        })
+        self.tasks.run(&TaskOperation::Pause(pause), client, screen).await
     }
+}
+
+/// The confirmation of a pause.
+pub(super) fn paused(task: &Task, zone: Zone) -> String {
+    let Some(until) = &task.paused_until else { return changed("paused", task, zone) };
+    let until = short_time(until, zone);
+    format!("paused task {} ({}) until {until} ({})\n", task.id, task.definition.name, zone.name())
 }

@@ -9,7 +9,6 @@ use clap::{Args, Subcommand, ValueEnum};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
-use escapement_responses::executions::Execution;
 use escapement_responses::received::Task;
 
 use super::backfill::BackfillCommand;
@@ -25,13 +24,15 @@ use super::pause::PauseOptions;
 use super::response::ApiResponse;
 use super::screen::{Screen, note, short_time};
 use super::table::visible;
+use super::task_creation::CreateOptions;
 use super::task_ref::TaskRef;
+use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, sheet, table};
 use super::zone::Zone;
-use super::{explanation, parse_instant, ping, system, value_name};
+use super::{explanation, parse_instant, ping, value_name};
 
 /// Advice for a file with several tasks.
-const LIST_ADVICE: &str = "create them one by one, or all at once with POST /api/scheduled-tasks/bulk";
+pub(super) const LIST_ADVICE: &str = "create them one by one, or all at once with POST /api/scheduled-tasks/bulk";
 
 const CREATE_EXAMPLES: &str = "\
 Examples:
@@ -46,7 +47,7 @@ In JSON a task needs a name, a trigger and an action:
     \"action\": {\"type\": \"http\", \"method\": \"POST\", \"url\": \"https://runner.example/suites/7\"},
     \"retry\": {\"max_attempts\": 5}, \"overlap\": \"skip\" }
 
-Triggers: cron, interval (every), once (at), event, after, manual. Actions: http, process, queue, builtin.
+Triggers: cron, rrule, interval (every), once (at), event, after, manual. Actions: http, process, queue, builtin.
 Try a cron expression out first with `escapement schedule preview`.";
 
 const LIST_EXAMPLES: &str = "\
@@ -70,6 +71,7 @@ The file replaces the whole definition. Server-set fields (id, version, next_fir
 
 const RUN_EXAMPLES: &str = "Examples:
   escapement task run nightly
+  escapement task run --label team=qa
   escapement execution logs \"$(escapement task run nightly --output json | jq -r .id)\" --follow
 
 The task's overlap policy also applies to manual starts: with `skip`, the start is rejected or skipped while another execution runs.";
@@ -91,19 +93,7 @@ Explains why the occurrence at a given time ran, is late, was skipped or missed,
 pub(super) enum TaskCommand {
     /// Create a task
     #[command(after_long_help = CREATE_EXAMPLES)]
-    Create {
-        /// The task's name
-        #[arg(required_unless_present = "file")]
-        name: Option<String>,
-        #[command(flatten)]
-        definition: Box<DefinitionOptions>,
-        /// The definition in JSON, which other options override; - for standard input
-        #[arg(short, long, value_name = "FILE")]
-        file: Option<PathBuf>,
-        /// Idempotency key: repeating the command with the same key within an hour creates no second task
-        #[arg(long, value_name = "KEY")]
-        idempotency_key: Option<String>,
-    },
+    Create(CreateOptions),
     /// List tasks
     #[command(after_long_help = LIST_EXAMPLES, alias = "ls")]
     List(ListOptions),
@@ -128,13 +118,13 @@ pub(super) enum TaskCommand {
     Edit(TaskName),
     /// Delete a task; its executions stay in the history
     #[command(alias = "rm")]
-    Delete(TaskName),
+    Delete(TaskSelection),
     /// Run a task now
     #[command(after_long_help = RUN_EXAMPLES)]
-    Run(TaskName),
+    Run(TaskSelection),
     Pause(PauseOptions),
     /// Resume a paused task; its misfire policy decides about missed fires
-    Resume(TaskName),
+    Resume(TaskSelection),
     /// Show when a task fires next
     #[command(after_long_help = NEXT_EXAMPLES)]
     Next {
@@ -243,16 +233,7 @@ impl ResolvedTask {
 impl TaskCommand {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Create { name, definition, file, idempotency_key } => {
-                let task = match (file, name) {
-                    (Some(file), name) => {
-                        let written = read_task(&file, LIST_ADVICE)?;
-                        definition.changed_task(&written, name.as_deref(), client).await?
-                    }
-                    (None, name) => definition.new_task(&name.unwrap_or_default(), client).await?,
-                };
-                create(client, screen, task, idempotency_key).await
-            }
+            Self::Create(options) => options.run(client, screen).await,
             Self::List(options) => options.run(client, screen).await,
             Self::Show(task) => show(client, screen, task.find(client).await?).await,
             Self::Update { task, definition, file, if_version } => {
@@ -271,27 +252,10 @@ impl TaskCommand {
                     Ok(())
                 }
             },
-            Self::Delete(task) => {
-                let task = task.find(client).await?;
-                client.execute(&Request::delete(task.path(&[])).with_fresh_key()?).await?;
-                note(&format!("deleted task {}", task.0));
-                Ok(())
-            }
-            Self::Run(task) => {
-                let response = client
-                    .execute(&Request::post(task.find(client).await?.path(&["run"])).with_fresh_key()?)
-                    .await?;
-                screen.response(&response, |execution: &Execution, _| {
-                    format!("execution {} is {}\n", execution.id, execution.status)
-                })
-            }
+            Self::Delete(tasks) => tasks.run(&TaskOperation::Delete, client, screen).await,
+            Self::Run(tasks) => tasks.run(&TaskOperation::Run, client, screen).await,
             Self::Pause(options) => options.run(client, screen).await,
-            Self::Resume(task) => {
-                let response = client
-                    .execute(&Request::post(task.find(client).await?.path(&["resume"])).with_fresh_key()?)
-                    .await?;
-                screen.response(&response, |task, zone| changed("resumed", task, zone))
-            }
+            Self::Resume(tasks) => tasks.run(&TaskOperation::Resume, client, screen).await,
             Self::Next { task, count } => {
                 let response = client
                     .execute(
@@ -350,41 +314,8 @@ async fn update(
     client.execute(&request).await
 }
 
-async fn create(
-    client: &Client,
-    screen: &mut Screen<'_>,
-    task: String,
-    key: Option<String>,
-) -> Result<(), Failure> {
-    let key = key.unwrap_or_else(|| system::fresh_id().to_string());
-    let request = Request::post(["api", "scheduled-tasks", ""]).key(&key)?.body(task);
-    let response = client.execute(&request).await.inspect_err(|failure| {
-        if failure.is_outcome_unknown() {
-            note(&format!(
-                "the task may exist: repeat the command with --idempotency-key {key} to avoid a duplicate"
-            ));
-        }
-    })?;
-    print_warnings(&response, screen.output)?;
-    warn_about_duplicate_name(client, &response).await;
-    screen.response(&response, |task, zone| changed("created", task, zone))
-}
-
-/// Warns about other tasks with the same name, which usually means that a script ran twice.
-async fn warn_about_duplicate_name(client: &Client, created: &ApiResponse) {
-    let Ok(task) = created.parse::<Task>() else { return };
-    let name = task.definition.name;
-    let request =
-        Request::get(["api", "scheduled-tasks", ""]).query("name", Some(&name)).query("limit", Some(2));
-    // The task was created, so a failure here is ignored.
-    let Ok(found) = client.fetch::<List<Task>>(&request).await else { return };
-    if found.items.len() > 1 {
-        note(&format!("warning: there are several tasks named `{}`, and each of them runs", visible(&name)));
-    }
-}
-
 /// Prints the node's warnings. JSON output already contains them.
-fn print_warnings(response: &ApiResponse, output: Output) -> Result<(), Failure> {
+pub(super) fn print_warnings(response: &ApiResponse, output: Output) -> Result<(), Failure> {
     if output == Output::Table {
         let task: Task = response.parse()?;
         task.warnings.iter().for_each(|warning| note(&format!("warning: {}", visible(warning))));

@@ -87,7 +87,7 @@ pub(super) async fn find_any(task: Option<&TaskRef>, client: &Client) -> Result<
     }
 }
 
-fn id_of(task: &Task) -> Result<TaskId, Failure> {
+pub(super) fn id_of(task: &Task) -> Result<TaskId, Failure> {
     task.id.parse().map_err(|_| {
         Failure::stopped(format!("the node returned the invalid task id `{}`", visible(&task.id)))
     })

@@ -205,7 +205,11 @@ pub(super) fn read(
         Some(Phase::Paused) => Some(RequestedState::Paused),
         Some(Phase::Finished) | None => None,
     };
-    let definition = body.into_definition();
+    let mut definition = body.into_definition();
+    // An invalid predecessor is missing from the trigger, and has been reported.
+    if errors.is_empty() {
+        super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
+    }
     check_size(&definition, field, errors);
     inputs::check_compatibility(&definition, field, errors);
     http_call::check_heartbeat_timeout(&definition, field, errors);

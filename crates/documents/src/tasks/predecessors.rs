@@ -6,8 +6,11 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::AWAITED_PER_TASK_MAX;
-use escapement_formats::json::{Node, shown};
+use escapement_domain::json::steps;
+use escapement_domain::limits::{AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::Trigger;
+use escapement_formats::json::{Field, Node, ValidationErrors, escaped, shown};
 
 /// Maps each name to the tasks that have it.
 pub type TaskNames = BTreeMap<String, Vec<TaskId>>;
@@ -17,7 +20,7 @@ pub fn written_name(task: Node<'_>) -> Option<String> {
     task.field("name")?.string()
 }
 
-/// The predecessor names in a document that has not been validated yet.
+/// The predecessor names in the trigger and the inputs of a document that has not been validated yet.
 pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     // Few tasks have predecessors, so skip parsing the others. A key may be written with escapes.
     if !task.text().contains("tasks") && !task.text().contains("\\u") {
@@ -27,7 +30,53 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
         .field("trigger")
         .and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
     let texts = tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string);
-    texts.filter(|text| text.parse::<TaskId>().is_err()).collect()
+    let inputs: BTreeMap<String, String> = task
+        .field("inputs")
+        .filter(|inputs| inputs.text().len() <= DEFINITION_BYTES_MAX)
+        .and_then(|inputs| serde_json::from_str(inputs.text()).ok())
+        .unwrap_or_default();
+    let sources = inputs.values().take(INPUTS_MAX).filter_map(|source| Some(source_task(source)?.0));
+    texts.chain(sources).filter(|text| text.parse::<TaskId>().is_err()).collect()
+}
+
+/// Splits an input's source such as `/tasks/build/result` into the task's id or name, and the rest.
+fn source_task(source: &str) -> Option<(String, &str)> {
+    let path = source.strip_prefix("/tasks/")?;
+    let (task, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
+    Some((steps(&format!("/{task}"))?.pop()?, rest))
+}
+
+/// Replaces the names of tasks in a definition's inputs with ids. Any other task than a predecessor is an error,
+/// because its value would always be `null`.
+pub(super) fn resolve_inputs(
+    definition: &mut Definition,
+    field: &Field<'_>,
+    names: &TaskNames,
+    errors: &mut ValidationErrors,
+) {
+    let predecessors = match &definition.trigger {
+        Trigger::After { tasks, .. } => tasks.as_slice(),
+        Trigger::Event { .. } => &[],
+        _ => return,
+    };
+    for (target, source) in &mut definition.inputs {
+        let Some((task, rest)) = source_task(source) else { continue };
+        // A name that several tasks have is clear if only one of them is a predecessor.
+        let named = names.get(&task).into_iter().flatten().filter(|id| predecessors.contains(id));
+        let found = match named.collect::<Vec<_>>().as_slice() {
+            [only] => Ok(**only),
+            _ => resolve(&task, names),
+        };
+        let place = format!("{}/inputs/{}", field.pointer, escaped(target));
+        match found {
+            Ok(id) if predecessors.contains(&id) => *source = format!("/tasks/{id}{rest}"),
+            Ok(_) => errors.add(
+                place,
+                format!("`{}` is not a predecessor of this task; list it in `trigger.tasks`", shown(&task)),
+            ),
+            Err(detail) => errors.add(place, detail),
+        }
+    }
 }
 
 /// Resolves an id or name to a task, or says why it cannot.

@@ -1,0 +1,157 @@
+//! Selects one task, or all tasks with a label, and runs, pauses, resumes or deletes them.
+
+use clap::Args;
+use escapement_responses::executions::Execution;
+use escapement_responses::received::Task;
+use escapement_service::schedules::occurrence_input::Pause;
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::client::{Client, Request};
+use super::completion::task_names;
+use super::connection::Output;
+use super::failure::Failure;
+use super::pause::paused;
+use super::response::ApiResponse;
+use super::screen::{Screen, note};
+use super::table::visible;
+use super::task::{ResolvedTask, changed};
+use super::task_ref::{TaskRef, id_of};
+
+/// Selects one task, or all with a label.
+#[derive(Debug, Args)]
+pub(super) struct TaskSelection {
+    /// The task's name, its id, or a unique part of the id
+    #[arg(value_name = "TASK", add = task_names(), required_unless_present = "label")]
+    task: Option<TaskRef>,
+    /// All tasks with this label, such as team=qa, in place of TASK
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "task", value_parser = parse_selector)]
+    label: Option<String>,
+}
+
+/// An empty variable in a script must not select every task.
+fn parse_selector(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() { Err("expected a label such as team=qa".into()) } else { Ok(text.to_owned()) }
+}
+
+/// What is done to each selected task.
+pub(super) enum TaskOperation {
+    Run,
+    Pause(Pause),
+    Resume,
+    Delete,
+}
+
+/// The JSON output for a label.
+#[derive(Default, Serialize)]
+struct Outcomes {
+    items: Vec<Box<RawValue>>,
+    failed: Vec<serde_json::Value>,
+}
+
+impl TaskOperation {
+    async fn send(&self, task: ResolvedTask, client: &Client) -> Result<ApiResponse, Failure> {
+        let request = match self {
+            Self::Run => Request::post(task.path(&["run"])),
+            Self::Pause(pause) => Request::post(task.path(&["pause"])).json(pause)?,
+            Self::Resume => Request::post(task.path(&["resume"])),
+            Self::Delete => Request::delete(task.path(&[])),
+        };
+        client.execute(&request.with_fresh_key()?).await
+    }
+
+    /// `of` names the task in lines that otherwise would not.
+    fn print(&self, task: ResolvedTask, of: &str, response: &ApiResponse, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Run => screen.response(response, |execution: &Execution, _| {
+                format!("execution {}{of} is {}\n", execution.id, execution.status)
+            }),
+            Self::Pause(_) => screen.response(response, paused),
+            Self::Resume => screen.response(response, |task, zone| changed("resumed", task, zone)),
+            Self::Delete => {
+                note(&format!("deleted task {}{of}", task.0));
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether a task of a label needs it. A task that is already paused keeps the terms of its pause.
+    fn applies_to(&self, task: &Task) -> bool {
+        let state = &task.definition.state;
+        match self {
+            Self::Pause(_) => state == "active",
+            Self::Resume => state == "paused",
+            Self::Run | Self::Delete => true,
+        }
+    }
+}
+
+impl TaskSelection {
+    pub(super) async fn run(
+        &self,
+        operation: &TaskOperation,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let Some(task) = &self.task else {
+            return run_on_label(self.label.as_deref().unwrap_or_default(), operation, client, screen).await;
+        };
+        let task = ResolvedTask(task.find(client).await?);
+        operation.print(task, "", &operation.send(task, client).await?, screen)
+    }
+}
+
+/// Continues after a task that the node refuses, and fails at the end.
+async fn run_on_label(
+    label: &str,
+    operation: &TaskOperation,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
+    let labelled: Vec<Task> = client.fetch_all(&request).await?;
+    if labelled.is_empty() {
+        return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
+    }
+    let mut pending: Vec<&Task> = labelled.iter().filter(|task| operation.applies_to(task)).collect();
+    let selected = pending.len();
+    if selected < labelled.len() {
+        let state = if matches!(operation, TaskOperation::Resume) { "paused" } else { "active" };
+        note(&format!("not {state}, and left unchanged: {} of {} tasks", labelled.len() - selected, labelled.len()));
+    }
+    let mut outcomes = Outcomes::default();
+    let refused = loop {
+        let mut refused = Vec::new();
+        for task in &pending {
+            let id = ResolvedTask(id_of(task)?);
+            match operation.send(id, client).await {
+                Ok(response) if screen.output == Output::Table => {
+                    operation.print(id, &format!(" ({})", visible(&task.definition.name)), &response, screen)?;
+                }
+                Ok(response) => {
+                    let deleted = |_| serde_json::value::to_raw_value(&json!({ "id": task.id }));
+                    outcomes.items.extend(RawValue::from_string(response.body).or_else(deleted));
+                }
+                Err(failure @ Failure::Refused(_)) => refused.push((*task, failure)),
+                Err(failure) => return Err(failure),
+            }
+        }
+        // A task cannot be deleted before the tasks that run after it.
+        if !matches!(operation, TaskOperation::Delete) || refused.is_empty() || refused.len() == pending.len() {
+            break refused;
+        }
+        pending = refused.into_iter().map(|(task, _)| task).rev().collect();
+    };
+    for (task, failure) in &refused {
+        note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
+        outcomes.failed.push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
+    }
+    if screen.output == Output::Json {
+        screen.line(&serde_json::to_string(&outcomes).map_err(Failure::stopped)?)?;
+    }
+    match refused.len() {
+        0 => Ok(()),
+        count => Err(Failure::stopped(format!("{count} of {selected} tasks were refused"))),
+    }
+}

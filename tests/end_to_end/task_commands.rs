@@ -1,0 +1,86 @@
+//! `task create --replace`, task commands on a label, and the names of tasks in `inputs`.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::harness::api::{Api, items, text};
+use crate::harness::definitions::{await_status, executions, manual, noop, run, script, with};
+use crate::harness::development::Development;
+use crate::harness::program::{PROGRAM, run_cli, run_to_completion};
+use crate::harness::wait::eventually;
+
+fn all_tasks(api: &Api) -> Vec<Value> {
+    items(&api.get("/api/scheduled-tasks/"))
+}
+
+#[test]
+fn a_task_with_an_existing_name_is_replaced_on_request() {
+    let development = Development::start();
+    let api = development.api();
+    let create = |more: &[&str]| run_cli(&api, &[&["task", "create", "a/b"], more].concat(), None).expect(0);
+    assert!(create(&["--replace", "--shell", "true", "--env", "A=1"]).out.starts_with("created"));
+    assert!(create(&["--replace", "--shell", "false", "--directory", "/"]).out.starts_with("replaced"));
+    let action = &all_tasks(&api)[0]["action"];
+    assert_eq!((&action["env"], &action["directory"]), (&json!({}), &json!("/")));
+
+    // `script` of util-linux provides a terminal.
+    for (reply, version) in [("q\n", 2), ("r\n", 3)] {
+        let mut command = Command::new("script");
+        command.args(["--quiet", "--command", "\"$PROGRAM\" task create a/b --shell true", "/dev/null"]);
+        command.envs([("PROGRAM", PROGRAM.as_str()), ("SHELL", "/bin/sh")]);
+        command.env("ESCAPEMENT_ADDRESS", format!("http://{}", api.address));
+        command.env("ESCAPEMENT_TOKEN", api.token.as_deref().expect("a token"));
+        assert!(run_to_completion(command, Some(reply)).out.contains("[r]eplace it"));
+        assert_eq!(all_tasks(&api).iter().map(|task| task["version"].clone()).collect::<Vec<_>>(), [version]);
+    }
+    assert!(create(&["--shell", "true"]).err.contains("use --replace"));
+    assert_eq!(all_tasks(&api).len(), 2);
+    run_cli(&api, &["task", "create", "a/b", "--replace", "--shell", "true"], None).expect(1);
+}
+
+#[test]
+fn task_commands_take_a_label() {
+    let development = Development::start();
+    let api = development.api();
+    let labelled = |task: Value| api.create_id(&with(task, json!({ "labels": { "team": "qa" } })));
+    let first = labelled(noop("first", &manual()));
+    labelled(noop("second", &json!({ "type": "after", "tasks": [first] })));
+    let needed = labelled(noop("needed", &manual()));
+    api.create(&noop("other", &json!({ "type": "after", "tasks": [needed] })));
+    let on_label = |verb: &str| run_cli(&api, &["task", verb, "--label", "team=qa"], None);
+    let fields = |field: &str| all_tasks(&api).iter().map(|task| text(task, field)).collect::<Vec<_>>();
+
+    on_label("pause").expect(0);
+    assert_eq!(fields("state"), ["paused", "paused", "paused", "active"]);
+    assert!(on_label("pause").expect(0).err.contains("left unchanged: 3 of 3"));
+    on_label("resume").expect(0);
+    assert_eq!(fields("state"), ["active"; 4]);
+    assert!(on_label("run").out.contains("(first) is"));
+    eventually("it ran", || executions(&api, &needed).pop());
+    assert!(on_label("delete").expect(1).err.contains("1 of 3 tasks were refused"));
+    assert_eq!(fields("name"), ["needed", "other"]);
+    assert!(run_cli(&api, &["task", "run", "--label", "team=none"], None).expect(1).err.contains("no task has"));
+    run_cli(&api, &["task", "delete", "--label", ""], None).expect(2);
+}
+
+#[test]
+fn an_input_names_a_predecessor() {
+    let development = Development::start();
+    let api = development.api();
+    let build = api.create_id(&script("ci/build", &manual(), "echo 42 > \"$ESCAPEMENT_RESULT_FILE\""));
+    let stranger = api.create_id(&noop("stranger", &manual()));
+    let deploy = |source: &str| {
+        let task = script("deploy", &json!({ "type": "after", "tasks": [build] }), "cat > \"$ESCAPEMENT_RESULT_FILE\"");
+        with(task, json!({ "inputs": { "/number": format!("/tasks/{source}/result") } }))
+    };
+    for (source, error) in [("stranger", "not a predecessor"), (&*stranger, "not a predecessor"), ("x", "no task named")] {
+        let problem = api.post("/api/scheduled-tasks/", &deploy(source)).expect(422).to_string();
+        assert!(problem.contains(error) && problem.contains("/inputs/~1number"), "{problem}");
+    }
+    let created = api.create(&deploy("ci~1build"));
+    assert_eq!(created["inputs"]["/number"], format!("/tasks/{build}/result"));
+    run(&api, &build);
+    let execution = eventually("it follows", || executions(&api, &text(&created, "id")).pop());
+    assert_eq!(await_status(&api, &text(&execution, "id"), "succeeded")["result"], json!({ "number": 42 }));
+}
