@@ -164,7 +164,13 @@ impl Setting {
         let required = ["capacity", "max_concurrent", "channel", "figure", "limit"];
         let mut smallest = fields.clone();
         smallest.retain(|name, _| required.contains(&name.as_str()));
-        let defaults = normalize(self.id.kind, &smallest.into()).unwrap_or_default();
+        let defaults = match self.id.kind {
+            // A calendar without days and windows is not valid.
+            SettingKind::Calendar => {
+                json!({ "description": "", "mode": "exclude", "days": [], "windows": [] })
+            }
+            kind => normalize(kind, &smallest.into()).unwrap_or_default(),
+        };
         fields.retain(|name, value| {
             !value.is_null() && (required.contains(&name.as_str()) || defaults[name] != *value)
         });
