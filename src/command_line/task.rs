@@ -32,7 +32,8 @@ use super::zone::Zone;
 use super::{explanation, parse_instant, ping, value_name};
 
 /// Advice for a file with several tasks.
-pub(super) const LIST_ADVICE: &str = "create them one by one, or all at once with POST /api/scheduled-tasks/bulk";
+pub(super) const LIST_ADVICE: &str =
+    "create them one by one, or all at once with POST /api/scheduled-tasks/bulk";
 
 const CREATE_EXAMPLES: &str = "\
 Examples:

@@ -67,7 +67,11 @@ impl CreateOptions {
 
 fn ask_to_replace(name: &str) -> Result<bool, Failure> {
     let mut errors = io::stderr();
-    write!(errors, "A task named `{}` exists. [r]eplace it, [c]reate a second one, or [q]uit? ", visible(name))?;
+    write!(
+        errors,
+        "A task named `{}` exists. [r]eplace it, [c]reate a second one, or [q]uit? ",
+        visible(name)
+    )?;
     errors.flush()?;
     let mut reply = String::new();
     io::stdin().read_line(&mut reply)?;
@@ -80,7 +84,8 @@ fn ask_to_replace(name: &str) -> Result<bool, Failure> {
 
 async fn replace(client: &Client, screen: &mut Screen<'_>, name: &str, task: String) -> Result<(), Failure> {
     let verb = if count_named(name, client).await == 0 { "created" } else { "replaced" };
-    let response = client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await?;
+    let response =
+        client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await?;
     print_warnings(&response, screen.output)?;
     screen.response(&response, |task, zone| changed(verb, task, zone))
 }
@@ -123,6 +128,7 @@ fn is_monitor(task: &serde_json::Value) -> bool {
 
 /// How many tasks have a name, up to 2. It only guides messages, so a failure counts as none.
 async fn count_named(name: &str, client: &Client) -> usize {
-    let request = Request::get(["api", "scheduled-tasks", ""]).query("name", Some(name)).query("limit", Some(2));
+    let request =
+        Request::get(["api", "scheduled-tasks", ""]).query("name", Some(name)).query("limit", Some(2));
     client.fetch::<List<Task>>(&request).await.map_or(0, |found| found.items.len())
 }

@@ -62,7 +62,13 @@ impl TaskOperation {
     }
 
     /// `of` names the task in lines that otherwise would not.
-    fn print(&self, task: ResolvedTask, of: &str, response: &ApiResponse, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    fn print(
+        &self,
+        task: ResolvedTask,
+        of: &str,
+        response: &ApiResponse,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
         match self {
             Self::Run => screen.response(response, |execution: &Execution, _| {
                 format!("execution {}{of} is {}\n", execution.id, execution.status)
@@ -118,7 +124,11 @@ async fn run_on_label(
     let selected = pending.len();
     if selected < labelled.len() {
         let state = if matches!(operation, TaskOperation::Resume) { "paused" } else { "active" };
-        note(&format!("not {state}, and left unchanged: {} of {} tasks", labelled.len() - selected, labelled.len()));
+        note(&format!(
+            "not {state}, and left unchanged: {} of {} tasks",
+            labelled.len() - selected,
+            labelled.len()
+        ));
     }
     let mut outcomes = Outcomes::default();
     let refused = loop {
@@ -127,7 +137,12 @@ async fn run_on_label(
             let id = ResolvedTask(id_of(task)?);
             match operation.send(id, client).await {
                 Ok(response) if screen.output == Output::Table => {
-                    operation.print(id, &format!(" ({})", visible(&task.definition.name)), &response, screen)?;
+                    operation.print(
+                        id,
+                        &format!(" ({})", visible(&task.definition.name)),
+                        &response,
+                        screen,
+                    )?;
                 }
                 Ok(response) => {
                     let deleted = |_| serde_json::value::to_raw_value(&json!({ "id": task.id }));
@@ -138,14 +153,17 @@ async fn run_on_label(
             }
         }
         // A task cannot be deleted before the tasks that run after it.
-        if !matches!(operation, TaskOperation::Delete) || refused.is_empty() || refused.len() == pending.len() {
+        if !matches!(operation, TaskOperation::Delete) || refused.is_empty() || refused.len() == pending.len()
+        {
             break refused;
         }
         pending = refused.into_iter().map(|(task, _)| task).rev().collect();
     };
     for (task, failure) in &refused {
         note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
-        outcomes.failed.push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
+        outcomes
+            .failed
+            .push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
     }
     if screen.output == Output::Json {
         screen.line(&serde_json::to_string(&outcomes).map_err(Failure::stopped)?)?;

@@ -15,7 +15,7 @@ pub(super) fn crontab(input: &[u8]) -> bool {
     let options = Crontab { source: "crontab", zone: "UTC", is_of_system: false };
     let mut tasks = import::crontab(&text, &options).tasks;
     let present = tasks[tasks.len() / 2..].to_vec();
-    import::search_terms(&tasks);
+    drop(import::search_terms(&tasks));
     import::assign_names(&mut tasks, &present);
     !tasks.is_empty()
 }

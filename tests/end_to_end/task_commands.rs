@@ -60,7 +60,9 @@ fn task_commands_take_a_label() {
     eventually("it ran", || executions(&api, &needed).pop());
     assert!(on_label("delete").expect(1).err.contains("1 of 3 tasks were refused"));
     assert_eq!(fields("name"), ["needed", "other"]);
-    assert!(run_cli(&api, &["task", "run", "--label", "team=none"], None).expect(1).err.contains("no task has"));
+    assert!(
+        run_cli(&api, &["task", "run", "--label", "team=none"], None).expect(1).err.contains("no task has")
+    );
     run_cli(&api, &["task", "delete", "--label", ""], None).expect(2);
 }
 
@@ -71,10 +73,16 @@ fn an_input_names_a_predecessor() {
     let build = api.create_id(&script("ci/build", &manual(), "echo 42 > \"$ESCAPEMENT_RESULT_FILE\""));
     let stranger = api.create_id(&noop("stranger", &manual()));
     let deploy = |source: &str| {
-        let task = script("deploy", &json!({ "type": "after", "tasks": [build] }), "cat > \"$ESCAPEMENT_RESULT_FILE\"");
+        let task = script(
+            "deploy",
+            &json!({ "type": "after", "tasks": [build] }),
+            "cat > \"$ESCAPEMENT_RESULT_FILE\"",
+        );
         with(task, json!({ "inputs": { "/number": format!("/tasks/{source}/result") } }))
     };
-    for (source, error) in [("stranger", "not a predecessor"), (&*stranger, "not a predecessor"), ("x", "no task named")] {
+    for (source, error) in
+        [("stranger", "not a predecessor"), (&*stranger, "not a predecessor"), ("x", "no task named")]
+    {
         let problem = api.post("/api/scheduled-tasks/", &deploy(source)).expect(422).to_string();
         assert!(problem.contains(error) && problem.contains("/inputs/~1number"), "{problem}");
     }

@@ -108,6 +108,7 @@ fn events_are_written_while_an_upload_hangs() {
             is_resumed.recv_timeout(TIMEOUT).map_err(io::Error::other)
         }));
         let uploading = projections.clone();
+        #[expect(clippy::disallowed_methods, reason = "the upload must block a real thread")]
         let upload = std::thread::spawn(move || uploading.log().archive(ACME, u64::MAX));
         has_started.recv_timeout(TIMEOUT).expect("there is a file to archive");
 
