@@ -6,8 +6,8 @@ use std::{fs, io};
 
 use clap::{Args, Subcommand};
 use escapement_documents::import::{
-    Conversion, CronFormat, CronImport, Location, NoteKind, SourceFile, convert_dkron, convert_kubernetes,
-    convert_systemd, validate_task,
+    Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
+    convert_kubernetes, convert_systemd, validate_task,
 };
 use escapement_formats::text;
 use escapement_responses::received::Task;
@@ -25,6 +25,8 @@ use super::table::visible;
 use super::{system, with_client};
 
 const STANDARD_INPUT: &str = "-";
+/// The name of standard input in notes about a crontab.
+const PIPED_CRONTAB: &str = "crontab";
 const DOCUMENT_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 const CRONTAB_EXAMPLES: &str = "Examples:
@@ -97,6 +99,15 @@ impl ImportCommand {
         }
     }
 
+    fn format(&self) -> &'static str {
+        match self {
+            Self::Crontab { .. } => "crontab",
+            Self::Systemd(_) => "systemd",
+            Self::Kubernetes(_) => "kubernetes",
+            Self::Dkron(_) => "dkron",
+        }
+    }
+
     fn convert(&self, zone: &str) -> Result<Conversion, Failure> {
         let paths = &self.source().file;
         match *self {
@@ -114,7 +125,7 @@ impl ImportCommand {
                         io::stdin()
                             .read_to_end(&mut bytes)
                             .map_err(|error| Failure::file("read", path, &error))?;
-                        import.add_bytes("crontab", &bytes);
+                        import.add_bytes(PIPED_CRONTAB, &bytes);
                     } else {
                         import.add_path(path);
                     }
@@ -147,6 +158,14 @@ impl ImportCommand {
             source.add_labels(&mut task.definition);
         }
         conversion.remove_invalid(system::now());
+        if !source.apply {
+            conversion.check_predecessors(None);
+        }
+        if matches!(self, Self::Kubernetes(_)) && !conversion.tasks.is_empty() {
+            note(
+                "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow",
+            );
+        }
         source.report_notes(&mut conversion)?;
         if conversion.tasks.is_empty() {
             return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
@@ -161,12 +180,19 @@ impl ImportCommand {
         }
         with_client(connection, async |client| {
             let present = present_tasks(&client).await?;
+            let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
+            let is_piped = source.file.iter().any(|path| path == Path::new(STANDARD_INPUT));
+            conversion.record_origin(&scope, is_piped.then_some(PIPED_CRONTAB));
             if matches!(self, Self::Crontab { .. }) {
-                conversion.match_by_command(&present, prefix);
+                conversion.match_by_command(&present, &scope);
             } else {
-                conversion.match_by_name(&present, prefix);
+                conversion.match_by_name(&present, &scope);
             }
+            conversion.check_predecessors(Some(&present));
             source.report_notes(&mut conversion)?;
+            if conversion.tasks.is_empty() {
+                return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
+            }
             source.apply_conversion(conversion, &client, screen).await
         })
     }

@@ -71,3 +71,69 @@ fn an_editor_imports_a_crontab_without_its_notification() {
     assert!(imported.err.contains("continuing without notifications"), "{}", imported.err);
     assert_eq!(names_and_versions(&api), json!([["echo", 1]]));
 }
+
+/// Writes a file and imports it with `--apply`. Returns the messages.
+fn import_file(api: &Api, format: &str, path: &std::path::Path, text: &str, options: &[&str]) -> String {
+    fs::write(path, text).expect("written");
+    let arguments = ["import", format, path.to_str().expect("UTF-8"), "--apply"];
+    run_cli(api, &[&arguments[..], options].concat(), None).expect(0).err
+}
+
+fn assert_versions(api: &Api, expected: &[(&str, u64)]) {
+    let mut found = names_and_versions(api).as_array().expect("a list").clone();
+    found.sort_by_key(|task| task[0].as_str().map(str::to_owned));
+    assert_eq!(json!(found), json!(expected));
+}
+
+#[test]
+fn cron_jobs_of_other_files_labels_and_prefixes_stay_separate() {
+    let development = Development::start();
+    let api = development.api();
+    let directory = tempfile::tempdir().expect("a directory");
+    let import = |file: &str, database: &str, options: &[&str]| {
+        let text = format!("DB={database}\n0 1 1 1 * /bin/echo dump $DB\n");
+        import_file(&api, "crontab", &directory.path().join(file), &text, &[options, &["--strict"]].concat())
+    };
+    for _ in 0..2 {
+        import("one", "one", &["--prefix", "web10-"]);
+        import("one", "one", &["--prefix", "web1"]);
+        import("one", "one", &["--label", "host=a"]);
+        import("one", "one", &["--label", "host=b"]);
+    }
+    assert!(import("two", "two", &["--label", "host=a"]).contains("separate task named `echo-3`"));
+    import("two", "edited", &["--label", "host=a"]);
+    assert_versions(&api, &[("echo", 1), ("echo-2", 1), ("echo-3", 2), ("web10-echo", 1), ("web1echo", 1)]);
+}
+
+#[test]
+fn a_timer_keeps_an_unrelated_namesake_and_reports_a_lost_trigger() {
+    let development = Development::start();
+    let api = development.api();
+    let action = json!({ "type": "process", "shell": "/bin/echo" });
+    api.create(&json!({ "name": "report", "trigger": { "type": "manual" }, "action": action }));
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join("report.service"), "[Service]\nExecStart=/bin/echo a\n")
+        .expect("written");
+    let import = |text: &str| import_file(&api, "systemd", &directory.path().join("report.timer"), text, &[]);
+    assert!(import("[Timer]\nOnCalendar=yearly\nOnCalendar=monthly\n").contains("named `report-3`"));
+    let messages = import("[Timer]\nOnCalendar=yearly\n");
+    let is_reported = |line: &str| line.starts_with("warning") && line.ends_with("delete report-2");
+    assert!(messages.lines().any(is_reported), "{messages}");
+    assert_versions(&api, &[("report", 1), ("report-2", 1), ("report-3", 1)]);
+}
+
+#[test]
+fn a_missing_parent_and_a_task_that_stays_paused_are_reported() {
+    let development = Development::start();
+    let api = development.api();
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("jobs.json");
+    let job = |name: &str, field: &str, value: Value| json!({ "name": name, field: value, "executor": "shell", "executor_config": { "command": "true" } });
+    let import = |jobs: Value| import_file(&api, "dkron", &path, &jobs.to_string(), &["--prefix", "q-"]);
+    let child = job("b", "parent_job", json!("a"));
+    let messages = import(json!([job("a", "disabled", json!(true)), job("c", "parent_job", json!("x"))]));
+    assert!(messages.contains("`q-c` is not imported: there is no task `q-x`"), "{messages}");
+    assert!(import(job("a", "disabled", json!(false))).contains("stays paused"));
+    assert!(!import(child).contains("warning"));
+    escapement(&["import", "dkron", path.to_str().expect("UTF-8"), "--strict"]).expect(1);
+}

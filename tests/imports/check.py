@@ -6,6 +6,7 @@
 The packages are downloaded and unpacked into a temporary directory. Nothing in them is installed or run: the node only
 receives dry runs. Needs apt-get with current package lists, and dpkg-deb.
 """
+
 import json
 import os
 import pathlib
@@ -30,7 +31,9 @@ def require(condition: object, message: str) -> None:
         raise SystemExit(message)
 
 
-def run(*command: str | pathlib.Path, cwd: pathlib.Path | None = None, text: str = "") -> subprocess.CompletedProcess[str]:
+def run(
+    *command: str | pathlib.Path, cwd: pathlib.Path | None = None, text: str = ""
+) -> subprocess.CompletedProcess[str]:
     done = subprocess.run(command, cwd=cwd, input=text, capture_output=True, text=True, check=False)
     require(done.returncode == 0, f"{command[0]} failed:\n{done.stdout[-3000:]}\n{done.stderr[-3000:]}")
     return done
@@ -73,10 +76,16 @@ def check_drop_ins(binary: str, root: pathlib.Path) -> list[Task]:
         for number, line in enumerate(path.read_text().splitlines(), 1):
             if re.match(r"\s*[\d*]", line) and f"warning: {path}:{number}: " not in notes:
                 *schedule, user, command = line.strip().split(None, 6)
-                require((" ".join(schedule), user, command.replace("\\%", "%")) in found, f"{path}:{number} is lost or changed")
+                require(
+                    (" ".join(schedule), user, command.replace("\\%", "%")) in found,
+                    f"{path}:{number} is lost or changed",
+                )
                 entries += 1
     require(entries >= 4, f"only {entries} entries of cron.d were imported:\n{notes}")
-    require("/usr/lib/php/sessionclean" in command_of(named(tasks, "php-sessionclean")), "php-sessionclean runs something else")
+    require(
+        "/usr/lib/php/sessionclean" in command_of(named(tasks, "php-sessionclean")),
+        "php-sessionclean runs something else",
+    )
     return tasks
 
 

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use super::crontab_environment::{Comment, Environment, Job, add_jobs};
 use super::crontab_syntax::{
-    BLANKS, DecodedLine, Line, decode_lines, has_user_fields, is_time_field, limit_steps, split_input,
-    split_schedule, split_words, suspected_user,
+    BLANKS, DecodedLine, Line, decode_lines, field_unknown_to_cron, has_user_fields, is_time_field,
+    limit_steps, split_input, split_schedule, split_words, suspected_user,
 };
 use super::{Conversion, Imported, Location, put};
 
@@ -173,6 +173,13 @@ impl<'a> Entry<'a> {
         }
         let trigger = json!({ "type": "cron", "expression": expression, "timezone": self.zone });
         let mut job = environment.job(&self.command, trigger, at, conversion);
+        if let Some(field) = field_unknown_to_cron(&self.expression) {
+            let text = format!(
+                "Debian's cron rejects `{field}` and never runs this job, so a new task for it is paused"
+            );
+            conversion.not_converted(at, text);
+            job.task["state"] = json!("paused");
+        }
         put(&mut job.task["action"], "stdin", json!(self.input));
         put(&mut job.task["action"], "user", json!(self.user));
         job

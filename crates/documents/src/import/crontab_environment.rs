@@ -189,6 +189,10 @@ pub(super) fn add_jobs(jobs: Vec<Job>, conversion: &mut Conversion) {
     let mut notifications = BTreeMap::new();
     for (Job { at, mut task, recipients, .. }, name) in jobs.into_iter().zip(names) {
         task["name"] = json!(name);
+        let written = task["action"].to_string();
+        if written.contains("{{secrets.") || written.contains("{{id_token:") {
+            conversion.not_converted(&at, "the task reads `{{…}}` in this job as a reference to a secret");
+        }
         if !recipients.is_empty() {
             let name = notifications.entry(recipients).or_insert_with_key(|recipients| {
                 let name = notification_names.take(&notification_name(recipients));

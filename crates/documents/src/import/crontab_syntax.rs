@@ -107,6 +107,21 @@ pub(super) fn limit_steps(expression: &str) -> String {
     expression.split(' ').zip([60, 24, 31, 12, 7]).map(limit).collect::<Vec<_>>().join(" ")
 }
 
+/// The first field of a valid task schedule that Debian's cron rejects, such as `5/15`, `L`, `H` or `?`.
+pub(super) fn field_unknown_to_cron(expression: &str) -> Option<&str> {
+    const NICKNAMES: [&str; 7] =
+        ["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
+    let is_value = |value: &str| {
+        value.bytes().all(|byte| byte.is_ascii_digit())
+            || value.len() >= 3 && value.bytes().all(|byte| byte.is_ascii_alphabetic())
+    };
+    let is_known = |part: &str| {
+        let range = part.split('/').next().unwrap_or(part);
+        range == "*" || range.split('-').all(is_value) && (range == part || range.contains('-'))
+    };
+    expression.split(' ').find(|field| !NICKNAMES.contains(field) && !field.split(',').all(is_known))
+}
+
 /// Whether a word looks like a field of a schedule.
 pub(super) fn is_time_field(word: &str) -> bool {
     let is_value = |part: &str| {

@@ -68,6 +68,20 @@ fn every_line_that_is_not_converted_is_reported() {
 }
 
 #[test]
+fn a_schedule_that_cron_rejects_is_paused_with_a_warning() {
+    let schedules = ["5/15 * * * *", "0 0 L * *", "H * * * *", "0 0 ? * 1", "5-59/15 */2 1,2 jan mon-fri"];
+    let found = read(schedules.join(" /bin/a\n") + " /bin/a\n", None);
+    assert_eq!(unconverted(&found), [1, 2, 3, 4]);
+    assert_eq!(column(&found, "/state"), json!(["paused", "paused", "paused", "paused", null]));
+}
+
+#[test]
+fn a_reference_to_a_secret_gets_a_warning() {
+    let text = "@daily /a {{secrets.db}}\n@daily /a%{{secrets.db}}\n@daily /a {{.Id}}\n";
+    assert_eq!(unconverted(&read(text, None)), [1, 2]);
+}
+
+#[test]
 fn a_step_that_exceeds_its_field_selects_the_first_value() {
     let found = read("*/90 1,2-9/48 */45 */13 */9 /bin/a\n", None);
     assert_eq!(column(&found, "/trigger/expression"), json!(["*/60 1,2-9/24 */31 */12 */7"]));

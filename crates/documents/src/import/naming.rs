@@ -183,6 +183,9 @@ fn name_of_program(program: &str, arguments: &[String]) -> Option<JobName> {
         "curl" | "wget" => arguments.iter().find_map(|word| host(word)),
         "run-parts" => arguments.last().map(|directory| base_name(directory)),
         "find" => arguments.first().map(|directory| base_name(directory)).filter(|name| !name.contains('$')),
+        "npm" | "pnpm" | "yarn" | "composer" if subcommand.is_some_and(|word| word.starts_with("run")) => {
+            arguments.iter().skip(1).find(is_subcommand).or(subcommand).map(String::as_str)
+        }
         _ if is_among(program, MULTIPLEXERS) => subcommand.map(String::as_str),
         _ => None,
     };
@@ -252,6 +255,7 @@ mod tests {
             ("bundle exec rake db:sweep", "rake-db-sweep"),
             ("java -Xmx1g -jar /opt/billing.jar", "billing.jar"),
             ("curl -fsS https://me:secret@example.com:8443/token?key=1", "curl-example.com"),
+            ("cd /x && npm run build", "npm-build"),
             ("$BACKUP --all", "backup"),
             ("sleep 5; echo a", "echo"),
             ("/bin/sleep 60", "sleep"),

@@ -1,7 +1,7 @@
 //! Matches imported jobs to the tasks of a cluster, so that another import updates them.
 //!
-//! Invariants: a cron job replaces a task only if that task runs the same command as the same user. With a
-//! prefix, no task whose name lacks the prefix is replaced.
+//! Invariant: a job replaces a task only if their recorded origin or their work shows that they are the same
+//! job. In doubt, the job gets an unused name and a note.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -11,6 +11,10 @@ use serde_json::{Value, json};
 use super::crontab_scripts::run_parts_directory;
 use super::crontab_shell::{WAIT, base_name};
 use super::naming::{UniqueNames, stem};
+use super::origin::{
+    ImportScope, is_former_import, is_same_file, is_same_work, loose_variables, recorded_file, recorded_job,
+    variables,
+};
 use super::{Conversion, ConvertedTask, Location};
 
 /// Release 0.1.0 put this before the command of each cron job.
@@ -35,7 +39,8 @@ pub fn assign_names(tasks: &mut [Value], present: &[Value]) -> Vec<String> {
     let converted =
         |task: &Value| ConvertedTask { at: Location::file(""), definition: task.clone(), former_name: None };
     let mut conversion = Conversion { tasks: tasks.iter().map(converted).collect(), ..Conversion::default() };
-    conversion.match_by_command(present, "");
+    // These jobs have no recorded origin, so the command has to suffice.
+    conversion.match_commands(present, &|task, job| loose_variables(task) == loose_variables(job));
     for (task, converted) in tasks.iter_mut().zip(conversion.tasks) {
         *task = converted.definition;
     }
@@ -43,10 +48,15 @@ pub fn assign_names(tasks: &mut [Value], present: &[Value]) -> Vec<String> {
 }
 
 impl Conversion {
-    /// Puts `prefix` before the name of each task.
+    /// Puts `prefix` before the name of each task and of each predecessor.
     pub fn add_prefix(&mut self, prefix: &str) {
-        let names = self.tasks.iter().map(|task| format!("{prefix}{}", name(&task.definition))).collect();
-        self.rename(names);
+        for task in &mut self.tasks {
+            task.definition["name"] = json!(format!("{prefix}{}", name(&task.definition)));
+            let predecessors = task.definition.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut);
+            for predecessor in predecessors.into_iter().flatten() {
+                *predecessor = json!(format!("{prefix}{}", predecessor.as_str().unwrap_or_default()));
+            }
+        }
     }
 
     /// Adds the result of another input. Names that are taken get a number.
@@ -71,20 +81,26 @@ impl Conversion {
         self.notifications.append(&mut other.notifications);
     }
 
-    /// Gives each cron job the name of the task in `present` that runs its command, or else an unused name.
-    pub fn match_by_command(&mut self, present: &[Value], prefix: &str) {
-        let (mut unclaimed, outside): (Vec<&Value>, Vec<&Value>) =
-            present.iter().partition(|task| name(task).starts_with(prefix));
+    /// Gives each cron job the name of its task in `present`, or else an unused name.
+    pub fn match_by_command(&mut self, present: &[Value], scope: &ImportScope<'_>) {
+        self.match_commands(present, &|task, job| is_same_cron_job(task, job, scope));
+    }
+
+    /// `is_same` decides whether a task that runs a job's command is that job.
+    fn match_commands(&mut self, present: &[Value], is_same: &dyn Fn(&Value, &Value) -> bool) {
+        let mut unclaimed: Vec<&Value> = present.iter().collect();
         let mut matches: Vec<Option<&Value>> = vec![None; self.tasks.len()];
-        // Among jobs with the same command, those with an unchanged name or schedule are matched first.
-        let passes: [fn(&Value) -> Option<Value>; 5] = [
+        // Among jobs with the same command, those with an unchanged file, variables, name or schedule are matched first.
+        let passes: [fn(&Value) -> Option<Value>; 7] = [
+            |task| Some(json!([command(task)?, schedule(task), variables(task), recorded_file(task)])),
+            |task| Some(json!([command(task)?, variables(task), recorded_file(task)?])),
             |task| Some(json!([command(task)?, schedule(task), name(task)])),
             |task| Some(json!([command(task)?, schedule(task)])),
             |task| Some(json!([loose_command(task)?, schedule(task)])),
             command,
             |task| loose_command(task).map(Value::from),
         ];
-        for (key, is_loose) in passes.into_iter().zip([false, false, true, false, true]) {
+        for (key, is_loose) in passes.into_iter().zip([false, false, false, false, true, false, true]) {
             let mut candidates: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
             for task in unclaimed.iter().rev().filter(|task| !is_loose || has_former_line(task)) {
                 if let Some(key) = key(task) {
@@ -92,14 +108,18 @@ impl Conversion {
                 }
             }
             for (task, found) in self.tasks.iter().zip(&mut matches).filter(|(_, found)| found.is_none()) {
-                *found = key(&task.definition).and_then(|key| candidates.get_mut(&key.to_string())?.pop());
+                *found = key(&task.definition).and_then(|key| {
+                    let tasks = candidates.get_mut(&key.to_string())?;
+                    let index = tasks.iter().rposition(|other| is_same(other, &task.definition))?;
+                    Some(tasks.remove(index))
+                });
             }
             let claimed: BTreeSet<&str> = matches.iter().flatten().map(|task| name(task)).collect();
             unclaimed.retain(|task| !claimed.contains(name(task)));
         }
-        let kept: BTreeSet<&str> = unclaimed.iter().map(|task| name(task)).collect();
+        let kept: BTreeMap<&str, &Value> = unclaimed.iter().map(|task| (name(task), *task)).collect();
         let twins: BTreeMap<String, &str> =
-            outside.iter().filter_map(|task| Some((loose_command(task)?, name(task)))).collect();
+            unclaimed.iter().filter_map(|task| Some((loose_command(task)?, name(task)))).collect();
         let mut unique = UniqueNames::besides(present.iter().map(name));
         let mut names = Vec::new();
         let mut notes = Vec::new();
@@ -114,13 +134,15 @@ impl Conversion {
                         "`{given}` runs the same command: its schedule `{old}` is replaced by `{new}`"
                     ));
                 }
-            } else if kept.contains(wanted) {
-                note(format!(
-                    "a task `{wanted}` with another command exists and is kept, so this job is named `{given}`; \
-                     if it replaces that task: escapement task delete {wanted}"
-                ));
             } else if let Some(twin) = loose_command(&task.definition).and_then(|key| twins.get(&key)) {
-                note(outside_prefix(twin));
+                note(format!(
+                    "`{twin}` runs the same command, but its file, prefix, labels, variables or schedule differ: \
+                     it is kept, and this job is a separate task named `{given}`"
+                ));
+            } else if let Some(other) = kept.get(wanted) {
+                let is_replaced = is_same_file(other, &task.definition) && is_same(other, &task.definition);
+                let advice = format!("; it is no longer in this file: escapement task delete {wanted}");
+                note(format!("{}{}", name_taken(wanted, &given), if is_replaced { &advice } else { "" }));
             }
             names.push(given);
         }
@@ -156,60 +178,102 @@ impl Conversion {
         }
     }
 
-    /// Gives each job the name under which release 0.1.0 imported it, if `present` has that task.
-    pub fn match_by_name(&mut self, present: &[Value], prefix: &str) {
+    /// Gives each job the name of its task in `present`, or else an unused name.
+    pub fn match_by_name(&mut self, present: &[Value], scope: &ImportScope<'_>) {
         let by_name: BTreeMap<&str, &Value> = present.iter().map(|task| (name(task), task)).collect();
-        let wanted: BTreeSet<&str> = self.tasks.iter().map(|task| name(&task.definition)).collect();
-        let former: BTreeSet<&str> =
-            self.tasks.iter().filter_map(|task| task.former_name.as_deref()).collect();
+        let mut by_job: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+        for task in present.iter().filter(|task| scope.includes(task)) {
+            if let Some(job) = recorded_job(task) {
+                by_job.entry(job).or_default().push(task);
+            }
+        }
         let mut claimed = BTreeSet::new();
         let mut claims = Vec::new();
-        let mut notes = Vec::new();
         for task in &self.tasks {
-            let own = name(&task.definition);
-            let is_imported = by_name.contains_key(own) && !former.contains(own);
-            let earlier = task.former_name.as_deref().and_then(|former| by_name.get(former));
-            let earlier = earlier.filter(|other| !is_imported && is_same_namespace(other, &task.definition));
-            let mut claim = earlier.map(|other| name(other));
-            if let Some(twin) = claim.take_if(|_| !prefix.is_empty()) {
-                notes.push((task.at.clone(), outside_prefix(twin)));
-            }
-            claims.push(claim.filter(|name| claimed.insert(*name)));
+            let job = &task.definition;
+            let recorded = recorded_job(job).and_then(|job| by_job.get(job)).into_iter().flatten().copied();
+            let from_file = recorded.clone().filter(|other| is_same_file(other, job));
+            let from_elsewhere = recorded.filter(|other| {
+                let are_piped = recorded_file(other).is_none() && recorded_file(job).is_none();
+                is_same_work(other, job)
+                    || are_piped
+                        && other["trigger"]["expression"].is_string()
+                        && schedule(other) == schedule(job)
+            });
+            let former = task.former_name.as_deref().filter(|_| scope.prefix.is_empty());
+            let unrecorded =
+                [Some(name(job)), former].into_iter().filter_map(|name| by_name.get(name?).copied());
+            let unrecorded = unrecorded.filter(|other| {
+                recorded_job(other).is_none()
+                    && scope.includes(other)
+                    && (name(other) == name(job) || is_same_namespace(other, job))
+                    && (is_same_work(other, job) || is_former_import(other, job))
+            });
+            let mut candidates = from_file.chain(from_elsewhere).chain(unrecorded);
+            claims.push(candidates.find(|other| claimed.insert(name(other))));
         }
-        let mut unique = UniqueNames::besides(wanted.iter().chain(&claimed).copied());
+        let wanted = self.tasks.iter().map(|task| name(&task.definition));
+        let mut unique = UniqueNames::besides(by_name.keys().copied().chain(wanted));
         let mut names = Vec::new();
+        let mut notes = Vec::new();
         for (task, claim) in self.tasks.iter().zip(&claims) {
             let own = name(&task.definition);
-            names.push(match claim {
-                Some(former) => (*former).to_owned(),
-                None if claimed.contains(own) => unique.take(own),
-                None => own.to_owned(),
-            });
-            let Some(former) = claim else { continue };
-            if *former != own {
-                notes.push((
-                    task.at.clone(),
-                    format!("`{own}` was imported as `{former}` before and keeps that name"),
+            let mut note = |text: String| notes.push((task.at.clone(), text));
+            let Some(same) = claim else {
+                let given = if by_name.contains_key(own) { unique.take(own) } else { own.to_owned() };
+                let former = task.former_name.as_deref().and_then(|former| by_name.get(former));
+                if given != own {
+                    note(name_taken(own, &given));
+                } else if let Some(twin) = former.filter(|other| is_former_import(other, &task.definition)) {
+                    note(format!(
+                        "`{}` may be the same job: it is kept, and `{own}` is a separate task",
+                        name(twin)
+                    ));
+                }
+                names.push(given);
+                continue;
+            };
+            let given = name(same);
+            if given != own {
+                note(format!("`{own}` was imported as `{given}` before and keeps that name"));
+            }
+            if same["state"] == "paused" && task.definition["state"] != "paused" {
+                note(format!(
+                    "the job is enabled, but its task stays paused: escapement task resume {given}"
                 ));
             }
-            // Release 0.1.0 made a numbered task for each further schedule of a timer.
-            let numbered = (2..).map_while(|number| by_name.get(format!("{former}-{number}").as_str()));
-            for copy in
-                numbered.filter(|copy| copy["action"] == by_name[former]["action"]).map(|copy| name(copy))
-            {
-                if !wanted.contains(copy) && !claimed.contains(copy) {
-                    let text = format!(
-                        "`{copy}` has the same action as `{former}` and is kept; if it is a second \
-                                        copy of this job: escapement task delete {copy}"
-                    );
-                    notes.push((task.at.clone(), text));
-                }
-            }
+            names.push(given.to_owned());
         }
         for (at, text) in notes {
             self.advise(&at, text);
         }
+        let is_left = |task: &&Value| {
+            !claimed.contains(name(task)) && task["state"] != "paused" && scope.includes(task)
+        };
+        self.report_lost_triggers(&claims, &present.iter().filter(is_left).collect::<Vec<_>>());
         self.rename(names);
+    }
+
+    /// Reports the numbered tasks that an earlier import made for triggers that a timer no longer has.
+    fn report_lost_triggers(&mut self, claims: &[Option<&Value>], others: &[&Value]) {
+        let mut notes = Vec::new();
+        for (task, same) in self.tasks.iter().zip(claims).filter_map(|(task, same)| Some((task, (*same)?))) {
+            let is_copy = |other: &Value| match (recorded_job(other), recorded_job(same)) {
+                (Some(copy), Some(job)) => copy != job && stem(copy) == job && is_same_file(other, same),
+                (None, _) => stem(name(other)) == name(same) && other["action"] == same["action"],
+                (Some(_), None) => false,
+            };
+            for copy in others.iter().filter(|other| is_copy(other)).map(|other| name(other)) {
+                let text = format!(
+                    "`{copy}` is no longer in the input, but still runs besides `{}`: escapement task delete {copy}",
+                    name(same)
+                );
+                notes.push((task.at.clone(), text));
+            }
+        }
+        for (at, text) in notes {
+            self.not_converted(&at, text);
+        }
     }
 
     /// Gives the tasks these names, in order, and updates the triggers that refer to them.
@@ -228,10 +292,27 @@ impl Conversion {
     }
 }
 
-fn outside_prefix(twin: &str) -> String {
-    format!(
-        "the task `{twin}` may be the same job, but lacks the prefix and is kept; to update it, omit --prefix"
-    )
+fn name_taken(wanted: &str, given: &str) -> String {
+    format!("another task is named `{wanted}` and is kept, so this job is named `{given}`")
+}
+
+/// Whether a task that runs the command of a cron job is that job.
+fn is_same_cron_job(task: &Value, job: &Value, scope: &ImportScope<'_>) -> bool {
+    if !scope.includes(task) {
+        return false;
+    }
+    let has_schedule = schedule(task) == schedule(job);
+    let is_equal = has_schedule
+        && variables(task) == variables(job)
+        && task["trigger"]["timezone"] == job["trigger"]["timezone"];
+    match recorded_job(task) {
+        Some(recorded) => recorded == scope.job_label(name(job)) && (is_equal || is_same_file(task, job)),
+        None if has_former_line(task) => {
+            scope.prefix.is_empty() && has_schedule && loose_variables(task) == loose_variables(job)
+        }
+        // The task was applied from a printed import, so only its name shows its prefix.
+        None => is_equal && stem(name(task)) == stem(name(job)),
+    }
 }
 
 /// Equal names in different Kubernetes namespaces are different jobs.
@@ -338,7 +419,8 @@ mod tests {
     fn a_prefix_keeps_equal_jobs_of_two_hosts_apart() {
         let mut found = conversion(&[(stored(&("backup", "1", "backup")), None)]);
         found.add_prefix("b-");
-        found.match_by_command(&[stored(&("a-backup", "1", "backup"))], "b-");
+        let scope = ImportScope { prefix: "b-", ..ImportScope::default() };
+        found.match_by_command(&[stored(&("a-backup", "1", "backup"))], &scope);
         assert_eq!((names(&found), found.notes.len()), (vec!["b-backup"], 1));
     }
 
@@ -359,9 +441,34 @@ mod tests {
             (json!({ "name": "a", "action": { "type": "http" } }), "qa.a"),
         ] {
             let mut found = conversion(&[(job.clone(), Some("a"))]);
-            found.match_by_name(&[present], "");
+            found.match_by_name(&[present], &ImportScope::default());
             assert_eq!(names(&found), [expected]);
         }
+    }
+
+    #[test]
+    fn a_named_job_replaces_its_task_of_the_first_release_and_no_namesake() {
+        let action =
+            json!({ "shell": "exec /bin/report --for eu 'x'", "directory": "/srv", "env": { "A": "x" } });
+        let job = json!({ "name": "report", "timeout": "7d", "action": action });
+        for (line, timeout, expected) in [
+            ("cd '/srv' && /bin/report --for %i ${A}", "7d", "report"),
+            ("/bin/report --for us", "7d", "report-2"),
+            ("/bin/report", "1m", "report-2"),
+        ] {
+            let action = json!({ "program": "/bin/sh", "args": ["-c", line] });
+            let present = json!({ "name": "report", "timeout": timeout, "action": action });
+            let mut found = conversion(&[(job.clone(), Some("report"))]);
+            found.match_by_name(&[present], &ImportScope::default());
+            assert_eq!(names(&found), [expected], "{line}");
+        }
+    }
+
+    #[test]
+    fn an_unrelated_task_is_not_suggested_for_deletion() {
+        let notes =
+            assign_names(&mut [stored(&("echo", "1", "echo a"))], &[stored(&("echo", "1", "echo b"))]);
+        assert_eq!(notes, ["another task is named `echo` and is kept, so this job is named `echo-2`"]);
     }
 
     #[test]
@@ -371,7 +478,7 @@ mod tests {
             [(json!({ "name": "qa-a", "labels": { "namespace": "qa" } }), Some("a")), (follower, Some("b"))];
         let matched = |present: &[Value]| {
             let mut found = conversion(&jobs);
-            found.match_by_name(present, "");
+            found.match_by_name(present, &ImportScope::default());
             assert_eq!(found.tasks[1].definition["trigger"]["tasks"][0], names(&found)[0]);
             names(&found).join(" ")
         };

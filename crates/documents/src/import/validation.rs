@@ -28,11 +28,46 @@ impl Conversion {
                 Ok(()) => self.tasks.push(task),
                 Err(reason) => {
                     let name = name(&task.definition);
+                    let end = task.definition["end_at"].as_str();
+                    let expiry = end.filter(|end| Timestamp::parse(end).is_ok_and(|end| end <= now));
+                    let reason = expiry.map_or(reason, |end| format!("the job has expired, at {end}"));
                     self.not_converted(&task.at, format!("`{name}` is not imported: {reason}"));
                     removed.insert(name.to_owned());
                 }
             }
         }
+        self.remove_successors(removed);
+    }
+
+    /// Reports each task whose predecessor is neither imported nor in the cluster, and leaves it out. Without
+    /// the cluster's tasks, it is kept, because the predecessor may exist.
+    pub fn check_predecessors(&mut self, present: Option<&[Value]>) {
+        let imported = self.tasks.iter().map(|task| &task.definition);
+        let known: BTreeSet<String> =
+            imported.chain(present.unwrap_or_default()).map(|task| name(task).to_owned()).collect();
+        let mut removed = BTreeSet::new();
+        for task in mem::take(&mut self.tasks) {
+            let own = name(&task.definition);
+            if let Some(missing) = predecessors(&task.definition).find(|name| !known.contains(*name)) {
+                if present.is_some() {
+                    self.not_converted(
+                        &task.at,
+                        format!("`{own}` is not imported: there is no task `{missing}`"),
+                    );
+                    removed.insert(own.to_owned());
+                    continue;
+                }
+                let text = format!(
+                    "`apply` refuses this output unless the task `{missing}` exists; --apply checks that"
+                );
+                self.not_converted(&task.at, text);
+            }
+            self.tasks.push(task);
+        }
+        self.remove_successors(removed);
+    }
+
+    fn remove_successors(&mut self, mut removed: BTreeSet<String>) {
         while let Some(index) = self
             .tasks
             .iter()
@@ -102,6 +137,21 @@ mod tests {
 
     use super::super::{ConvertedTask, Location};
     use super::*;
+
+    #[test]
+    fn an_expired_job_is_reported_as_such() {
+        let definition = json!({
+            "name": "a", "trigger": { "type": "interval", "every": "1h" }, "end_at": "2021-01-01T00:00:00Z",
+            "action": { "type": "process", "shell": "true" },
+        });
+        let mut conversion = Conversion::default();
+        conversion.add(ConvertedTask { at: Location::file("f"), definition, former_name: None });
+        conversion.remove_invalid(Timestamp::parse("2026-01-01T00:00:00Z").expect("a timestamp"));
+        assert_eq!(
+            conversion.notes[0].text,
+            "`a` is not imported: the job has expired, at 2021-01-01T00:00:00Z"
+        );
+    }
 
     #[test]
     fn a_task_that_a_node_would_reject_is_removed_with_its_successors() {

@@ -10,8 +10,8 @@ use crate::import::source_tree::{Entry, Refusal};
 
 /// Headers that a task may not set, and that Dkron's HTTP client also sets itself.
 const CLIENT_HEADERS: [&str; 4] = ["host", "content-length", "transfer-encoding", "connection"];
-/// The most digits that always fit into a JSON integer.
-const INTEGER_DIGITS_MAX: usize = 19;
+/// The most digits that a floating-point number always preserves.
+const EXACT_DIGITS_MAX: usize = 15;
 
 /// Headers by their lower-case name, each with its name as written and its value.
 type Headers = BTreeMap<String, (String, String)>;
@@ -71,22 +71,32 @@ fn body(source: Entry<'_>, headers: &mut Headers) -> Option<Value> {
         media_type.map(|name| matches!(name, "application/json" | "text/json") || name.ends_with("+json"));
     match (is_json, serde_json::from_str::<Value>(text).ok().filter(|value| !value.is_null())) {
         (Some(false), _) => {}
-        (_, Some(value)) => {
-            if text
-                .split(|character: char| !character.is_ascii_digit())
-                .any(|run| run.len() > INTEGER_DIGITS_MAX)
-            {
-                source.advise("is stored as JSON, which rounds numbers of more than 19 digits");
-            }
-            return Some(value);
+        (_, Some(value)) if !has_inexact_number(text) => return Some(value),
+        (Some(true), Some(_)) => {
+            headers.insert("content-type".into(), ("Content-Type".into(), "application/x-json".into()));
+            source.differs(
+                "has a number that would be rounded as JSON, so it is sent unchanged as `application/x-json`",
+            );
         }
         (Some(true), None) => {
             source.differs("is not the JSON that its content type declares, and is sent as a JSON string");
         }
-        (None, None) => {
+        (None, _) => {
             headers.insert("content-type".into(), ("Content-Type".into(), "text/plain".into()));
             source.advise("is sent with `Content-Type: text/plain`; Dkron sends no content type");
         }
     }
     Some(json!(text))
+}
+
+/// Whether parsing this valid JSON would change one of its numbers.
+fn has_inexact_number(json: &str) -> bool {
+    let unescaped = json.replace(r"\\", "").replace("\\\"", "");
+    let outside_strings = unescaped.split('"').step_by(2);
+    let mut numbers = outside_strings
+        .flat_map(|text| text.split(|char: char| !char.is_ascii_digit() && !"+-.eE".contains(char)));
+    numbers.any(|number| {
+        number.bytes().filter(u8::is_ascii_digit).count() > EXACT_DIGITS_MAX
+            && number.parse::<Value>().map(|value| value.to_string()).ok().as_deref() != Some(number)
+    })
 }

@@ -213,8 +213,10 @@ fn timeout(service: &mut Settings, is_oneshot: bool, commands: usize, conversion
         Some(Span::ZERO | INFINITY) => {}
         Some(span) if span <= TIMEOUT_MAX => {
             if commands > 1 {
-                conversion
-                    .advise(&limit.at, format!("{limit} limits all {commands} commands together, not each"));
+                conversion.advise(
+                    &limit.at,
+                    format!("{limit} limits the {commands} commands together, not each one"),
+                );
             }
             return span;
         }
