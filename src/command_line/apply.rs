@@ -16,8 +16,9 @@ use escapement_responses::received::Task;
 use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
-use super::apply_report::print_changes;
-use super::apply_settings::SettingsPlan;
+use super::apply_order::sort_by_dependency;
+use super::apply_report::{note_kept_pauses, note_unchecked, print_changes};
+use super::apply_settings::{FieldChange, SettingsPlan};
 use super::client::{Client, Request};
 use super::export_portability::{depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors};
 use super::failure::Failure;
@@ -102,12 +103,14 @@ pub(super) struct Plan {
 pub(super) struct PlannedChange {
     pub(super) manifest: Manifest,
     pub(super) change: Change,
+    /// Whether the task is paused in the cluster and stays so, because its definition has no `state`.
+    pub(super) keeps_pause: bool,
 }
 
 pub(super) enum Change {
     Create,
     /// These fields differ.
-    Replace(Vec<String>),
+    Replace(Vec<FieldChange>),
     None,
 }
 
@@ -134,7 +137,14 @@ impl ApplyCommand {
                 Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
             );
         }
-        match apply_all(input, &self.options, prune_settings, client, screen).await? {
+        if input.tasks.is_empty() && input.settings.is_empty() {
+            note("note: the input contains no tasks and no settings");
+        }
+        let outcome = apply_all(input, &self.options, prune_settings, client, screen).await;
+        if self.check && outcome.is_err() {
+            note("the check did not finish: it is unknown whether the cluster matches the files");
+        }
+        match outcome? {
             1 if self.check => Err(drift("1 difference")),
             count @ 2.. if self.check => Err(drift(&format!("{count} differences"))),
             _ => Ok(()),
@@ -198,6 +208,10 @@ async fn apply_all(
         obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, client).await?;
     }
     print_changes(&plan, options.dry_run, screen)?;
+    note_kept_pauses(tasks);
+    if options.dry_run {
+        note_unchecked(settings);
+    }
     if let Some(obstacle) = obstacle {
         let verb = if options.dry_run { "would be" } else { "are" };
         note(&format!("the changes {verb} made in several steps: {obstacle}"));
@@ -358,27 +372,6 @@ fn place(pointer: &str, changes: &[&Manifest], to_prune: &[(String, String)]) ->
     Some(format!("{source}: `{name}`: {field}"))
 }
 
-/// Sorts tasks so that predecessors come first.
-fn sort_by_dependency(mut left: Vec<Manifest>) -> Result<Vec<Manifest>, Failure> {
-    let mut ordered: Vec<Manifest> = Vec::with_capacity(left.len());
-    while !left.is_empty() {
-        let waiting: BTreeSet<String> = left.iter().map(|manifest| manifest.name.clone()).collect();
-        let (later, next): (Vec<_>, Vec<_>) = left
-            .into_iter()
-            .partition(|manifest| predecessors(&manifest.task).any(|name| waiting.contains(name)));
-        if next.is_empty() {
-            let names: Vec<String> = later.iter().map(|manifest| format!("`{}`", manifest.name)).collect();
-            return Err(Failure::stopped(format!(
-                "these tasks depend on each other in a cycle: {}",
-                names.join(", ")
-            )));
-        }
-        ordered.extend(next);
-        left = later;
-    }
-    Ok(ordered)
-}
-
 /// A cache of task ids by name.
 struct TaskIdCache<'a> {
     client: &'a Client,
@@ -429,6 +422,7 @@ async fn plan(
     let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
     let mut steps = Vec::with_capacity(manifests.len());
     let mut errors = Vec::new();
+    let mut is_forbidden = false;
     for manifest in manifests {
         let Manifest { source, name, task } = &manifest;
         let with_ids = known.with_ids(task).await?;
@@ -459,6 +453,7 @@ async fn plan(
                     .iter()
                     .filter(|warning| !settings.resolves(task, warning))
                     .for_each(|warning| note(&format!("warning: {source}: {}", visible(warning))));
+                let keeps_pause = task["state"].is_null() && planned.task["state"] == "paused";
                 let change = match planned.change {
                     OpenEnum::Known(task::Change::Create) => Change::Create,
                     OpenEnum::Known(task::Change::None) if !follows_new => Change::None,
@@ -471,22 +466,32 @@ async fn plan(
                     }
                     _ => Change::Replace(differences(known.client, name, &planned.task).await?),
                 };
-                steps.push(PlannedChange { manifest, change });
+                steps.push(PlannedChange { manifest, change, keeps_pause });
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {
+                is_forbidden |= problem.status == 403;
                 errors.push(format!("{source}: `{name}`: {}", problem.reason()));
             }
             Err(failure) => return Err(failure),
         }
     }
+    if is_forbidden {
+        let advice = "use a token that may write these tasks; --dry-run and --check need the same rights as a real run";
+        reject(&errors).map_err(|failure| failure.advise(advice))?;
+    }
     Ok((steps, errors))
 }
 
 /// The fields in which the existing task differs from the planned one.
-async fn differences(client: &Client, name: &str, planned: &Value) -> Result<Vec<String>, Failure> {
+async fn differences(client: &Client, name: &str, planned: &Value) -> Result<Vec<FieldChange>, Failure> {
     let present = present(client, name).await?.map(|task| task.json).unwrap_or_default();
     let fields = planned.as_object().into_iter().flatten();
-    Ok(fields.filter(|(field, value)| present[*field] != **value).map(|(field, _)| field.clone()).collect())
+    let change = |(field, after): (&String, &Value)| FieldChange {
+        field: field.clone(),
+        before: present[field].clone(),
+        after: after.clone(),
+    };
+    Ok(fields.filter(|(field, value)| present[*field] != **value).map(change).collect())
 }
 
 /// The tasks with a label that are in none of the files.
@@ -529,11 +534,6 @@ async fn delete(mut tasks: Vec<(String, String)>, client: &Client) -> Result<(),
 mod tests {
     use super::*;
 
-    fn manifest(name: &str, after: &[&str]) -> Manifest {
-        let task = json!({ "name": name, "trigger": { "type": "after", "tasks": after } });
-        Manifest { source: "f".into(), name: name.into(), task }
-    }
-
     #[test]
     fn only_a_rejection_of_the_atomic_request_falls_back_to_single_changes() {
         let falls_back = |status, body: &str| obstacle(&Problem::read(status, body)).is_some();
@@ -545,17 +545,5 @@ mod tests {
         assert!(!falls_back(422, r#"{"code": "limit_reached", "errors": [{"pointer": "/tasks/0"}]}"#));
         assert!(!falls_back(403, r#"{"code": "forbidden", "errors": [{"pointer": "/delete/0"}]}"#));
         assert!(!falls_back(429, r#"{"code": "too_often"}"#));
-    }
-
-    #[test]
-    fn tasks_are_sorted_after_their_predecessors() {
-        let ordered =
-            sort_by_dependency(vec![manifest("c", &["b", "x"]), manifest("b", &["a"]), manifest("a", &[])]);
-        let names: Vec<String> = ordered.expect("no cycle").into_iter().map(|found| found.name).collect();
-        assert_eq!(names, ["a", "b", "c"]);
-        let cycle = sort_by_dependency(vec![manifest("a", &["b"]), manifest("b", &["a"])])
-            .expect_err("a cycle")
-            .to_string();
-        assert!(cycle.ends_with("in a cycle: `a`, `b`"), "{cycle}");
     }
 }

@@ -1,14 +1,21 @@
 //! Prints the changes that `apply` makes, or would make.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
-use super::apply::{Change, Plan};
+use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::connection::Output;
 use super::failure::Failure;
-use super::screen::Screen;
+use super::screen::{Screen, note};
 use super::setting::SettingId;
+use super::setting_credentials::sends_mail;
 use super::table::visible;
+
+/// Fields of a task whose values are not printed: they can hold credentials, and the output often ends up in a
+/// CI log.
+const UNPRINTED_FIELDS: [&str; 2] = ["action", "steps"];
 
 pub(super) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let named = |is_selected: fn(&Change) -> bool| -> Vec<&str> {
@@ -43,7 +50,12 @@ pub(super) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
         let name = &step.manifest.name;
         match &step.change {
             Change::Create => lines.push(format!("create  {name}")),
-            Change::Replace(fields) => lines.push(format!("change  {name}: {}", fields.join(", "))),
+            Change::Replace(fields) => {
+                let names: Vec<&str> = fields.iter().map(|change| &*change.field).collect();
+                lines.push(format!("change  {name}: {}", names.join(", ")));
+                let printed = fields.iter().filter(|change| !UNPRINTED_FIELDS.contains(&&*change.field));
+                lines.extend(printed.map(|field| format!("          {}", difference(field))));
+            }
             Change::None => {}
         }
     }
@@ -61,6 +73,36 @@ pub(super) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
         lines.push("nothing was changed (--dry-run)".into());
     }
     screen.text(&lines.iter().map(|line| visible(line) + "\n").collect::<String>())
+}
+
+/// Names the tasks that stay paused although their files do not say so.
+pub(super) fn note_kept_pauses(tasks: &[PlannedChange]) {
+    let paused = tasks.iter().filter(|step| step.keeps_pause);
+    let names: Vec<&str> = paused.map(|step| &*step.manifest.name).collect();
+    if !names.is_empty() {
+        note(&visible(&format!(
+            "note: a paused task stays paused unless its file has `state: active`: {}",
+            names.join(", ")
+        )));
+    }
+}
+
+/// Reports what a dry run cannot check, because the node has no dry run for settings.
+pub(super) fn note_unchecked(settings: &SettingsPlan) {
+    let changed = settings.writes().map(|setting| &setting.id).chain(&settings.deletions);
+    let permissions: BTreeSet<&str> = changed.map(|id| id.kind.permission().name()).collect();
+    if !permissions.is_empty() {
+        note(&format!(
+            "note: --dry-run does not check that this token may change settings, which requires the role admin ({})",
+            permissions.into_iter().collect::<Vec<_>>().join(", ")
+        ));
+    }
+    for setting in settings.writes().filter(|setting| sends_mail(&setting.body)) {
+        note(&visible(&format!(
+            "note: --dry-run does not check that the node has a mail server (email.server), which {} needs",
+            setting.id
+        )));
+    }
 }
 
 fn difference(FieldChange { field, before, after }: &FieldChange) -> String {

@@ -17,7 +17,7 @@ use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::{hidden, keep_stored, masked_fields};
 use super::table::visible;
 
-/// A field of a setting that differs. Credentials are masked.
+/// A field of a setting or task that differs. A setting's credentials are masked.
 pub(super) struct FieldChange {
     pub(super) field: String,
     pub(super) before: Value,
@@ -50,7 +50,8 @@ impl SettingsPlan {
         kinds.extend(wanted.iter().flat_map(|setting| references(&setting.body)).map(|id| id.kind));
         let mut stored = BTreeMap::new();
         for kind in SettingKind::ALL.into_iter().filter(|kind| prunes || kinds.contains(kind)) {
-            stored.extend(kind.fetch(client).await?.into_iter().map(|setting| (setting.id.clone(), setting)));
+            let settings = kind.fetch(client, "apply only tasks, without --prune-settings").await?;
+            stored.extend(settings.into_iter().map(|setting| (setting.id.clone(), setting)));
         }
         let listed: BTreeSet<&SettingId> = wanted.iter().map(|setting| &setting.id).collect();
         let mut plan = Self::default();
@@ -117,8 +118,8 @@ impl SettingsPlan {
         }
     }
 
-    /// Adds an error for each task that would lose a calendar or pool, or would not fit into a pool.
-    /// `deleted_tasks` holds ids and names.
+    /// Adds an error for each task that would lose a calendar, pool or notification, or would not fit into a
+    /// pool. `deleted_tasks` holds ids and names.
     pub(super) async fn check_tasks(
         &mut self,
         steps: &[PlannedChange],
@@ -145,7 +146,9 @@ impl SettingsPlan {
             }
         }
         let mut others: Vec<Value> = Vec::new();
-        if deleted.iter().any(|id| matches!(id.kind, SettingKind::Calendar | SettingKind::Pool)) {
+        if deleted.iter().any(|id| {
+            matches!(id.kind, SettingKind::Calendar | SettingKind::Pool | SettingKind::Notification)
+        }) {
             let replaced: BTreeSet<&str> = tasks.iter().map(|manifest| &*manifest.name).collect();
             let gone: BTreeSet<&str> = deleted_tasks.iter().map(|(id, _)| id.as_str()).collect();
             let is_in =
@@ -155,7 +158,7 @@ impl SettingsPlan {
         }
         let mut users = BTreeMap::new();
         for task in tasks.iter().map(|manifest| &manifest.task).chain(&others) {
-            for id in references(task).filter(|id| deleted.contains(id)) {
+            for id in references(task).chain(notified(task)).filter(|id| deleted.contains(id)) {
                 users.entry(id).or_insert_with(|| task["name"].as_str().unwrap_or_default());
             }
         }
@@ -233,6 +236,12 @@ fn references(definition: &Value) -> impl Iterator<Item = SettingId> {
     let pools = definition["resources"].as_object().into_iter().flatten();
     let calendars = calendars.map(|name| SettingId::new(SettingKind::Calendar, name));
     calendars.chain(pools.map(|(name, _)| SettingId::new(SettingKind::Pool, name)))
+}
+
+/// The notifications that a task names.
+fn notified(task: &Value) -> impl Iterator<Item = SettingId> {
+    let names = task["notify"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    names.map(|name| SettingId::new(SettingKind::Notification, name))
 }
 
 /// The change that makes the stored setting match the wanted one, or why there is none.

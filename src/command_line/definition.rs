@@ -78,6 +78,9 @@ pub(super) struct DefinitionOptions {
     /// An environment variable of the program; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "What it does")]
     env: Vec<(String, String)>,
+    /// Remove an environment variable of the program; can be repeated
+    #[arg(long, value_name = "NAME", help_heading = "What it does")]
+    unset_env: Vec<String>,
     /// Put the work in this queue for an external worker
     #[arg(long, value_name = "NAME", group = "action", help_heading = "What it does")]
     queue: Option<String>,
@@ -316,9 +319,11 @@ impl DefinitionOptions {
             }
             task.within("action", |call| self.put_into_call(call));
         }
-        if self.directory.is_some() || !self.env.is_empty() {
+        if self.directory.is_some() || !self.env.is_empty() || !self.unset_env.is_empty() {
             if task.kind("action").as_deref() != Some("process") {
-                return Err(Failure::Usage("--directory and --env require --shell or a program".into()));
+                return Err(Failure::Usage(
+                    "--directory, --env and --unset-env require --shell or a program".into(),
+                ));
             }
             task.within("action", |process| self.put_into_process(process));
         }
@@ -357,8 +362,11 @@ impl DefinitionOptions {
             Some(directory) => process.set("directory", &directory),
             None => {}
         }
-        if !self.env.is_empty() {
-            process.within("env", |env| self.env.iter().for_each(|(name, value)| env.set(name, value)));
+        if !self.env.is_empty() || !self.unset_env.is_empty() {
+            process.within("env", |env| {
+                env.0.retain(|name, _| !self.unset_env.contains(name));
+                self.env.iter().for_each(|(name, value)| env.set(name, value));
+            });
         }
     }
 
@@ -458,6 +466,7 @@ mod tests {
         let program =
             json!({ "type": "process", "program": "/a", "args": [], "env": { "A": "1" }, "user": "u" });
         check("action", &program, &["--", "/b"], "program", json!("/b"));
+        check("action", &program, &["--unset-env", "A"], "env", json!({}));
         check("action", &program, &["--directory", "/srv"], "directory", json!("/srv"));
         check("action", &program, &["--env", "B=x=2"], "env", json!({ "A": "1", "B": "x=2" }));
         let shell = json!({ "type": "process", "shell": "b", "env": { "A": "1" }, "user": "u" });

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use escapement_documents::tasks::minimal_fields;
+use escapement_documents::tasks::{self, minimal_fields};
 use escapement_domain::identifier::TaskId;
 use escapement_responses::tasks::task::TaskPlan;
 use escapement_security::secrets_named;
@@ -68,7 +68,8 @@ impl ExportCommand {
         }
         let mut lists = Vec::new();
         for kind in SettingKind::ALL {
-            let items: Vec<Value> = kind.fetch(client).await?.iter().map(Setting::exported).collect();
+            let settings = kind.fetch(client, "omit --all to export only tasks").await?;
+            let items: Vec<Value> = settings.iter().map(Setting::exported).collect();
             lists.push((kind.list(), items));
         }
         lists.push(("tasks", tasks));
@@ -140,12 +141,13 @@ pub(super) async fn editable(client: &Client, task: &Value, names: &BTreeMap<&st
     definition(task, names, &defaults(client).await)
 }
 
-/// A task's default values. Null if the caller may not create tasks, in which case every field is exported.
+/// A task's default values. The node may run another release, so it is asked first, but it responds only to
+/// callers who may create tasks.
 async fn defaults(client: &Client) -> Value {
     let task = json!({ "name": "?", "trigger": { "type": "manual" }, "action": { "type": "builtin", "operation": "noop" } });
     let path = ["api", "scheduled-tasks", "by-name", "?", "plan"];
     let request = Request::post(path).idempotent().body(task.to_string());
-    client.fetch::<TaskPlan<Value>>(&request).await.map(|plan| plan.task).unwrap_or_default()
+    client.fetch::<TaskPlan<Value>>(&request).await.map_or_else(|_| tasks::defaults(), |plan| plan.task)
 }
 
 /// The minimal definition of a task, with its predecessors referenced by name.

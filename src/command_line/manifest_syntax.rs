@@ -4,7 +4,7 @@
 
 use std::fmt::Display;
 
-use escapement_formats::yaml::{self, RespelledNumber};
+use escapement_formats::yaml::{self, Rejection, RespelledNumber};
 use serde_json::{Number, Value};
 
 use super::failure::Failure;
@@ -33,11 +33,16 @@ pub(super) fn documents(source: &str, extension: Option<&str>, text: &str) -> Re
             let parsed = yaml::parse(text).map_err(|error| {
                 let number = error.location().and_then(|location| usize::try_from(location.line()).ok());
                 let line = number.and_then(|number| text.lines().nth(number.checked_sub(1)?));
-                let failure = wrong("YAML", &error);
-                if line.is_some_and(has_unquoted_schedule) {
-                    failure.advise("put the expression into quotes, such as \"*/5 * * * *\" or \"@daily\"")
-                } else {
-                    failure
+                match Rejection::of(&error) {
+                    Rejection::Number => {
+                        Failure::stopped(format!("{source} has a number that is out of range: {error}"))
+                            .advise("put the number into quotes to keep it as text")
+                    }
+                    Rejection::Limit => Failure::stopped(format!("{source} exceeds a size limit: {error}"))
+                        .advise("use fewer aliases or less nesting"),
+                    Rejection::Syntax if line.is_some_and(has_unquoted_schedule) => wrong("YAML", &error)
+                        .advise("put the expression into quotes, such as \"*/5 * * * *\" or \"@daily\""),
+                    Rejection::Syntax => wrong("YAML", &error),
                 }
             })?;
             (parsed.documents, parsed.respelled)
@@ -113,6 +118,21 @@ mod tests {
             assert!(is_advised(&format!("trigger: {{expression: {expression}}}")), "{expression}");
         }
         assert!(!is_advised("retry: *misspelled"));
+    }
+
+    #[test]
+    fn valid_yaml_is_not_reported_as_a_syntax_error() {
+        let bomb = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a, ".repeat(2_000));
+        for (text, expected) in [
+            ("payload: {big: 123456789012345678901234567890}", "put the number into quotes"),
+            ("a: .inf", "put the number into quotes"),
+            (&bomb, "f exceeds a size limit"),
+        ] {
+            let error = documents("f", None, text).expect_err(expected).error_text().expect("a text");
+            assert!(error.contains(expected) && !error.contains("not YAML"), "{error}");
+        }
+        let error = documents("f", None, "a: [number out of range").expect_err("unclosed").to_string();
+        assert!(error.starts_with("f is not YAML"), "{error}");
     }
 
     #[test]

@@ -9,6 +9,7 @@
 
 mod alert;
 mod apply;
+mod apply_order;
 mod apply_report;
 mod apply_settings;
 mod audit;

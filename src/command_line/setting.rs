@@ -8,6 +8,7 @@ use std::fmt;
 
 use escapement_domain::words::Words as _;
 use escapement_formats::json::{self, ValidationError};
+use escapement_security::Permission;
 use escapement_service::alerts::input::{AlertLimit, alert, alert_name};
 use escapement_service::limits::gate_input;
 use escapement_service::notifications::input::{Escalation, TaskScope, notification, notification_name};
@@ -68,9 +69,26 @@ impl SettingKind {
         self.list().trim_end_matches('s')
     }
 
-    /// Fetches the tenant's settings of this kind.
-    pub(super) async fn fetch(self, client: &Client) -> Result<Vec<Setting>, Failure> {
-        let items: Vec<Value> = client.fetch_all(&Request::get(["api", self.list()])).await?;
+    /// The permission to write and delete settings of this kind.
+    pub(super) fn permission(self) -> Permission {
+        match self {
+            Self::Calendar => Permission::ManageCalendars,
+            Self::Pool | Self::Limit => Permission::ManageLimits,
+            Self::Notification | Self::Alert => Permission::ManageNotifications,
+        }
+    }
+
+    /// Fetches the tenant's settings of this kind. `alternative` is advice for a limited API key, which may not.
+    pub(super) async fn fetch(self, client: &Client, alternative: &str) -> Result<Vec<Setting>, Failure> {
+        let items: Vec<Value> = match client.fetch_all(&Request::get(["api", self.list()])).await {
+            Err(Failure::Refused(problem))
+                if problem.status == 403 && problem.detail.contains("is limited to") =>
+            {
+                return Err(Failure::stopped(problem.reason())
+                    .advise(format!("{alternative}, or use an API key without limits")));
+            }
+            items => items?,
+        };
         items.into_iter().map(|item| Setting::new(self, "the node's response".into(), item)).collect()
     }
 }

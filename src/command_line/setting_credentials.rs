@@ -30,6 +30,11 @@ fn channels(notification: &mut Value) -> Vec<(String, &mut Value)> {
     found
 }
 
+/// Whether a notification has an email channel.
+pub(super) fn sends_mail(notification: &Value) -> bool {
+    channels(&mut notification.clone()).iter().any(|(_, channel)| channel["type"] == "email")
+}
+
 /// The strings in the channels that contain a mask, with their JSON Pointers.
 fn masks(notification: &mut Value) -> Vec<(String, &mut String)> {
     let mut found = Vec::new();

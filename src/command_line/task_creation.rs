@@ -85,7 +85,12 @@ fn ask_to_replace(name: &str) -> Result<bool, Failure> {
 async fn replace(client: &Client, screen: &mut Screen<'_>, name: &str, task: String) -> Result<(), Failure> {
     let verb = if count_named(name, client).await == 0 { "created" } else { "replaced" };
     let response =
-        client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await?;
+        client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await;
+    let response = response.map_err(|failure| {
+        failure.advise_on_conflict(
+            "if several tasks have this name, delete the others or use `escapement task update ID`",
+        )
+    })?;
     print_warnings(&response, screen.output)?;
     screen.response(&response, |task, zone| changed(verb, task, zone))
 }

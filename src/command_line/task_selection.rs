@@ -1,5 +1,7 @@
 //! Selects one task, or all tasks with a label, and runs, pauses, resumes or deletes them.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use escapement_responses::executions::Execution;
 use escapement_responses::received::Task;
@@ -82,13 +84,17 @@ impl TaskOperation {
         }
     }
 
-    /// Whether a task of a label needs it. A task that is already paused keeps the terms of its pause.
-    fn applies_to(&self, task: &Task) -> bool {
-        let state = &task.definition.state;
+    /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
+    /// and a step of a chain would otherwise run twice.
+    fn applies_to(&self, task: &Task, labelled: &BTreeSet<&str>) -> bool {
+        let predecessors = &task.definition.trigger.tasks;
         match self {
-            Self::Pause(_) => state == "active",
-            Self::Resume => state == "paused",
-            Self::Run | Self::Delete => true,
+            Self::Pause(_) => task.definition.state == "active",
+            Self::Resume => task.definition.state == "paused",
+            Self::Run => {
+                predecessors.is_empty() || !predecessors.iter().all(|id| labelled.contains(id.as_str()))
+            }
+            Self::Delete => true,
         }
     }
 }
@@ -120,15 +126,16 @@ async fn run_on_label(
     if labelled.is_empty() {
         return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
     }
-    let mut pending: Vec<&Task> = labelled.iter().filter(|task| operation.applies_to(task)).collect();
+    let ids = labelled.iter().map(|task| task.id.as_str()).collect();
+    let mut pending: Vec<&Task> = labelled.iter().filter(|task| operation.applies_to(task, &ids)).collect();
     let selected = pending.len();
     if selected < labelled.len() {
-        let state = if matches!(operation, TaskOperation::Resume) { "paused" } else { "active" };
-        note(&format!(
-            "not {state}, and left unchanged: {} of {} tasks",
-            labelled.len() - selected,
-            labelled.len()
-        ));
+        let reason = match operation {
+            TaskOperation::Resume => "not paused, and left unchanged",
+            TaskOperation::Pause(_) => "not active, and left unchanged",
+            TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
+        };
+        note(&format!("{reason}: {} of {} tasks", labelled.len() - selected, labelled.len()));
     }
     let mut outcomes = Outcomes::default();
     let refused = loop {

@@ -52,7 +52,8 @@ fn an_export_gives_an_empty_cluster_the_same_behaviour() {
     let here = first.api();
     let dry = apply(&here, CLUSTER, &["--dry-run"]).expect(0);
     assert!(
-        dry.out.starts_with("create  calendar `holidays`\ncreate  pool `db`\n") && dry.err.is_empty(),
+        dry.out.starts_with("create  calendar `holidays`\ncreate  pool `db`\n")
+            && !dry.err.contains("warning"),
         "{dry:?}"
     );
     assert_eq!(count(&here, "calendars"), 0);
@@ -110,6 +111,67 @@ fn settings_are_compared_validated_and_pruned() {
     assert_eq!(lists.map(|list| count(&api, list)), [1; 5]);
     apply(&api, plain, &["--prune-settings"]).expect(0);
     assert_eq!((lists.map(|list| count(&api, list)), count(&api, "scheduled-tasks/")), ([0; 5], 3));
+}
+
+fn with_key(api: &Api, options: &[&str]) -> Api {
+    let key = run_cli(api, &[&["token", "create", "--name", options[1]], options].concat(), None).expect(0);
+    api.with_token(key.out.trim())
+}
+
+#[test]
+fn a_kept_pause_changed_values_and_empty_input_are_reported() {
+    let development = Development::start();
+    let api = development.api();
+    apply(&api, CLUSTER, &[]).expect(0);
+    api.post(&format!("/api/scheduled-tasks/{}/pause", text(&task(&api, "sync"), "id")), &Value::Null)
+        .expect(200);
+    let kept = apply(&api, CLUSTER, &["--dry-run", "--check"]).expect(0);
+    assert_eq!(kept.err, "note: a paused task stays paused unless its file has `state: active`: sync\n");
+
+    let changed = CLUSTER.replace("{name: sync,", "{name: sync, state: active,").replace("-q 42", "-q hush");
+    let drift = apply(&api, &changed, &["--dry-run", "--check"]).expect(1);
+    assert!(drift.out.contains(r#"state: "paused" -> "active""#), "{drift:?}");
+    assert!(drift.out.contains("deploy: action") && !drift.out.contains("hush"), "{drift:?}");
+    assert!(!drift.err.contains("stays paused") && !drift.err.contains("did not finish"), "{drift:?}");
+
+    assert!(apply(&api, "", &["--dry-run"]).expect(0).err.contains("contains no tasks"));
+}
+
+#[test]
+fn a_notification_that_a_remaining_task_names_is_not_pruned() {
+    let development = Development::start();
+    let api = development.api();
+    apply(&api, CLUSTER, &[]).expect(0);
+    let renamed = CLUSTER.replace("{name: chat,", "{name: other,");
+    let without_tasks = &renamed[renamed.find("alerts:").expect("a list")..];
+    for input in [&renamed, without_tasks] {
+        let refused = apply(&api, input, &["--prune-settings"]).expect(1);
+        assert!(refused.err.contains("task `sync` uses notification `chat`"), "{refused:?}");
+    }
+    assert_eq!(count(&api, "notifications"), 1);
+}
+
+#[test]
+fn callers_with_fewer_rights_get_the_same_export_and_learn_what_they_lack() {
+    let development = Development::start();
+    let api = development.api();
+    apply(&api, CLUSTER, &[]).expect(0);
+    let viewer = with_key(&api, &["--role", "viewer"]);
+    assert_eq!(export(&viewer).out, export(&api).out);
+    let denied = apply(&viewer, CLUSTER, &["--dry-run", "--check"]).expect(1);
+    let expected = ["the check did not finish", "role editor", "same rights as a real run"];
+    assert!(expected.iter().all(|part| denied.err.contains(part)), "{denied:?}");
+
+    let settings = "pools: [{name: new, capacity: 1}]\n\
+                    notifications: [{name: mail, channel: {type: email, to: [a@example.com]}}]";
+    let dry = apply(&with_key(&api, &["--role", "editor"]), settings, &["--dry-run"]).expect(0);
+    let expected =
+        ["admin (limits.manage, notifications.manage)", "(email.server), which notification `mail`"];
+    assert!(expected.iter().all(|part| dry.err.contains(part)), "{dry:?}");
+
+    let limited = with_key(&api, &["--role", "operator", "--label", "team=qa"]);
+    let refused = run_cli(&limited, &["export", "--all"], None).expect(1);
+    assert!(refused.err.contains("next: omit --all"), "{refused:?}");
 }
 
 #[test]

@@ -56,7 +56,8 @@ fn task_commands_take_a_label() {
     assert!(on_label("pause").expect(0).err.contains("left unchanged: 3 of 3"));
     on_label("resume").expect(0);
     assert_eq!(fields("state"), ["active"; 4]);
-    assert!(on_label("run").out.contains("(first) is"));
+    let started = on_label("run").expect(0).out;
+    assert!(started.contains("(first) is") && !started.contains("(second)"), "{started}");
     eventually("it ran", || executions(&api, &needed).pop());
     assert!(on_label("delete").expect(1).err.contains("1 of 3 tasks were refused"));
     assert_eq!(fields("name"), ["needed", "other"]);
@@ -88,6 +89,9 @@ fn an_input_names_a_predecessor() {
     }
     let created = api.create(&deploy("ci~1build"));
     assert_eq!(created["inputs"]["/number"], format!("/tasks/{build}/result"));
+    assert!(!created.to_string().contains("always null"), "{created}");
+    let misspelt = with(deploy("x"), json!({ "inputs": { "/n": "/tasks/ci~1build/reslt" } }));
+    assert!(api.create(&misspelt)["warnings"].to_string().contains("is always null"));
     run(&api, &build);
     let execution = eventually("it follows", || executions(&api, &text(&created, "id")).pop());
     assert_eq!(await_status(&api, &text(&execution, "id"), "succeeded")["result"], json!({ "number": 42 }));

@@ -37,6 +37,34 @@ pub struct RespelledNumber {
     pub read: Number,
 }
 
+/// Why a text was rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// It is not valid YAML.
+    Syntax,
+    /// It has a number that JSON cannot hold.
+    Number,
+    /// It exceeds a limit on size or depth.
+    Limit,
+}
+
+impl Rejection {
+    /// Classifies an error of [`read`] or [`parse`].
+    #[must_use]
+    pub fn of(error: &Error) -> Self {
+        // Errors from `serde_json` and from `scan` have no variant of their own. Further lines quote the input.
+        let text = error.to_string();
+        let has = |part: &str| text.lines().next().is_some_and(|message| message.contains(part));
+        if has("number out of range") || has("non-finite float") {
+            Self::Number
+        } else if has("aliases expand to more than") || has("budget breached") {
+            Self::Limit
+        } else {
+            Self::Syntax
+        }
+    }
+}
+
 /// Parses every document in a text. `yes`, `no` and `on` are strings, as in YAML 1.2, because they occur as
 /// country codes and names. Digits with a leading zero are a string too, because they occur as postal codes
 /// and file modes.
@@ -216,7 +244,9 @@ mod tests {
         }
         let long = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a, ".repeat(2_000));
         for (text, line) in [(nested, 7), (long, 2)] {
-            let error = read(&text).expect_err("a bomb").to_string();
+            let error = read(&text).expect_err("a bomb");
+            assert_eq!(Rejection::of(&error), Rejection::Limit);
+            let error = error.to_string();
             assert!(error.contains(&format!("line {line}: aliases expand to more than")), "{error}");
         }
     }

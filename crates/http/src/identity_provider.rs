@@ -113,7 +113,7 @@ pub(crate) struct Attempt {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SignInError {
     /// The provider is unreachable or sent an invalid response.
-    #[error("the identity provider cannot be used now: {0}")]
+    #[error("the request to the identity provider failed: {0}")]
     Provider(String),
     /// The ID token does not identify the user.
     #[error(transparent)]

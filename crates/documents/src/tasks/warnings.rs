@@ -5,12 +5,14 @@
 use std::path::Path;
 
 use escapement_domain::deadline::Deadline;
+use escapement_domain::json::steps;
 use escapement_domain::monitor;
 use escapement_domain::schedule::looks_like_quartz;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::{Definition, Delivery};
 use escapement_domain::task::trigger::{Syntax, Trigger};
 use escapement_executor::ProcessRules;
+use escapement_formats::json::{escaped, shown};
 
 /// Returns the warnings for a tenant's definition. `rules` are this node's.
 #[must_use]
@@ -32,7 +34,25 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
         .chain(losses)
         .chain(of_deadline(definition))
         .chain(of_monitor(definition))
+        .chain(of_inputs(definition))
         .collect()
+}
+
+/// Warns of sources that no cause has, which are usually misspelt.
+fn of_inputs(definition: &Definition) -> impl Iterator<Item = String> {
+    let (root, depth, fields) = match definition.trigger {
+        Trigger::After { .. } => ("tasks", 2, ["execution_id", "status", "result"]),
+        _ => ("event", 1, ["name", "payload", "at"]),
+    };
+    definition.inputs.iter().filter_map(move |(target, source)| {
+        let steps = steps(source)?;
+        let exists = steps.first()? == root && steps.get(depth).is_none_or(|field| fields.contains(&field.as_str()));
+        let prefix = if depth == 2 { "/tasks/TASK" } else { "/event" };
+        (!exists).then(|| {
+            let (target, source, fields) = (escaped(target), shown(source), fields.join(", "));
+            format!("/inputs/{target}: `{source}` is always null; the cause has only these below {prefix}: {fields}")
+        })
+    })
 }
 
 fn of_monitor(definition: &Definition) -> Option<String> {
