@@ -70,7 +70,7 @@ fn secrets_and_channels_of_all_tenants_survive_the_removal_of_the_old_key() {
         .for_each(|n| put(&api, &format!("/api/secrets/large{n}"), &json!({ "value": "x".repeat(45_000) })));
     put_hook(&globex, "hook", &target);
     fail_a_task(&globex, "before");
-    until("the incident is open", || globex.get("/api/notifications/hook")["problems"] != json!([]));
+    until("the incident was sent", || !globex.get("/api/notifications/hook")["last_told"].is_null());
     let visible = || [globex.get("/api/secrets"), globex.get("/api/notifications/hook")];
     let before = visible();
 
