@@ -414,6 +414,8 @@ pub enum Request {
     },
     /// Reports a ping or an expired deadline of a monitor, or stores ping keys.
     Monitor(crate::monitor::MonitorRequest),
+    /// Starts a task with parameters, or decides an approval.
+    Workflow(crate::workflow::WorkflowRequest, Since<19>),
 }
 
 /// An override of one future occurrence.

@@ -73,6 +73,9 @@ uuid_identifier! {
     Incarnation
 }
 
+const UUID_VERSION_BITS: u128 = 0xf << 76;
+const STEP_UUID_VERSION: u128 = 8 << 76;
+
 impl ExecutionId {
     /// Derives the execution ID of an occurrence: a UUIDv7 of the scheduled time, with a hash of task and
     /// occurrence in place of the random bits. Every node computes the same ID.
@@ -80,13 +83,27 @@ impl ExecutionId {
     pub fn of(task: TaskId, occurrence: Occurrence, scheduled_at: Timestamp) -> Self {
         let mut bytes = Vec::with_capacity(40);
         // Always the first version that has the occurrence, so that it keeps its execution ID.
-        let version =
-            if matches!(occurrence, Occurrence::Monitor { .. }) { 17 } else { crate::codec::OLDEST };
+        let version = match occurrence {
+            Occurrence::Monitor { .. } => 17,
+            Occurrence::Step { .. } => crate::workflow::FORMAT,
+            _ => crate::codec::OLDEST,
+        };
         crate::codec::encode_into(version, &(task, occurrence), &mut bytes);
         let digest = crate::record::Hash::of(&bytes).0;
         let mut entropy = [0_u8; 16];
         entropy.copy_from_slice(&digest[..16]);
-        Self::from_parts(u64::try_from(scheduled_at.0).unwrap_or(0), u128::from_be_bytes(entropy))
+        let id = Self::from_parts(u64::try_from(scheduled_at.0).unwrap_or(0), u128::from_be_bytes(entropy));
+        match occurrence {
+            Occurrence::Step { .. } => Self(id.0 & !UUID_VERSION_BITS | STEP_UUID_VERSION),
+            _ => id,
+        }
+    }
+
+    /// Whether it identifies a step of a workflow. Those IDs are UUIDs of version 8, so that any event of an
+    /// execution shows whether it concerns the task as a whole.
+    #[must_use]
+    pub fn is_step(self) -> bool {
+        self.0 & UUID_VERSION_BITS == STEP_UUID_VERSION
     }
 }
 

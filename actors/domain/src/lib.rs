@@ -36,5 +36,6 @@ pub mod tenant;
 pub mod timestamp;
 pub mod wheel;
 pub mod words;
+pub mod workflow;
 
 pub use crate::released::in_root::*;

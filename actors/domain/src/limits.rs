@@ -172,6 +172,22 @@ pub const CHAIN_TASKS_MAX: usize = 256;
 pub const CHAIN_DEPTH_MAX: usize = 64;
 /// Steps of chains that one command begins or skips; the leader continues with the rest.
 pub const STEPS_PER_COMMAND_MAX: usize = 512;
+/// Steps of one workflow.
+pub const WORKFLOW_STEPS_MAX: usize = CHAIN_TASKS_MAX;
+/// Items of one matrix.
+pub const MATRIX_ITEMS_MAX: usize = 10_000;
+/// Bytes of the values of one matrix.
+pub const MATRIX_BYTES_MAX: usize = 192 * 1024;
+/// Items of one matrix that are open at once, also the highest `max_parallel`.
+pub const MATRIX_PARALLEL_MAX: u32 = 1_000;
+/// Bytes of the result of a step from which a matrix comes, and of all results of a matrix that a step reads.
+pub const STEP_RESULTS_BYTES_MAX: usize = 160 * 1024;
+/// Parameters of one task.
+pub const PARAMETERS_MAX: usize = 64;
+/// Bytes of the values of one execution's parameters.
+pub const PARAMETER_VALUES_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of an approver's comment.
+pub const APPROVAL_COMMENT_BYTES_MAX: usize = 1_024;
 /// Tasks that one command replans.
 pub const REPLANS_PER_COMMAND_MAX: usize = 4_096;
 

@@ -55,6 +55,16 @@ pub enum Bug {
     EndlessRun,
     /// A repeated start of a monitor's run is rejected.
     RefusedPing,
+    /// A step of a workflow starts when its first need has ended.
+    EarlyStep,
+    /// A step with `when: always` runs although an approval before it was not granted.
+    BypassedApproval,
+    /// A step with `when: always` is skipped after its run was cancelled.
+    SkippedCleanUp,
+    /// A run succeeds although an item of a matrix failed.
+    ForgottenItemFailure,
+    /// A retried run repeats the items that succeeded.
+    RepeatedItem,
 }
 
 #[cfg(feature = "planted")]

@@ -439,6 +439,9 @@ pub enum Rejection {
         /// The format version that added this variant.
         since: Since<17>,
     },
+    /// A request on a workflow was rejected.
+    #[error("{0}")]
+    Workflow(crate::workflow::WorkflowRejection, Since<19>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

@@ -274,7 +274,7 @@ impl DispatcherActor {
             Action::Http(_) => Some(self.dependencies.executors.http.clone()),
             Action::Process(_) => Some(self.dependencies.executors.process.clone()),
             Action::Builtin { .. } => Some(self.dependencies.executors.builtin.clone()),
-            Action::Queue { .. } => None,
+            Action::Queue { .. } | Action::Workflow { .. } => None,
         }
     }
 

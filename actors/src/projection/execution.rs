@@ -7,8 +7,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::codec::{self, CodecError};
+use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause, RunEvent};
+use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
@@ -70,6 +71,9 @@ pub struct ExecutionRow {
     pub log_index: u64,
     /// Identifies the request that caused it. Empty if its own id is used instead.
     pub correlation_id: Arc<str>,
+    /// Its parameters, or its place in a workflow.
+    #[serde(with = "Since::<19>")]
+    pub binding: Option<Arc<Binding>>,
 }
 
 /// One attempt.
@@ -106,6 +110,8 @@ pub enum AttemptWorker {
     Node(NodeId),
     /// An external worker, by its self-assigned name.
     Outside(Arc<str>),
+    /// The cluster, which runs the steps of a workflow.
+    Cluster(Since<19>),
 }
 
 impl AttemptWorker {
@@ -113,6 +119,7 @@ impl AttemptWorker {
         match holder {
             Holder::Node { node, .. } => Self::Node(*node),
             Holder::Outside { worker, .. } => Self::Outside(worker.clone()),
+            Holder::Cluster { since } => Self::Cluster(*since),
         }
     }
 }
@@ -122,6 +129,7 @@ impl fmt::Display for AttemptWorker {
         match self {
             Self::Node(node) => write!(formatter, "node-{node}"),
             Self::Outside(worker) => formatter.write_str(worker),
+            Self::Cluster(_) => formatter.write_str("cluster"),
         }
     }
 }
@@ -197,6 +205,8 @@ impl Reason {
                 "its monitor was paused, removed, upgraded or restored from a backup"
             }
             Self::Cancelled(CancelCause::OwnerDisabled { .. }) => "its task's owner is disabled or revoked",
+            Self::Cancelled(CancelCause::RunTimedOut { .. }) => "its run timed out (execution_timeout)",
+            Self::Cancelled(CancelCause::StepCancelled { .. }) => "one of its steps was cancelled",
             Self::Cancelled(CancelCause::OutOfTime) => GiveUpCause::ExecutionTimeout.explanation(),
             Self::Lost(RequeueCause::LeaseExpired { .. }) => {
                 "its worker sent no heartbeat before the lease expired, and the task is delivered at most once"
@@ -222,6 +232,7 @@ impl ExecutionRow {
             Occurrence::Scheduled(_) | Occurrence::Moved(_) => "schedule",
             Occurrence::Manual(_) => "manual",
             Occurrence::Monitor { .. } => "monitor",
+            Occurrence::Step { .. } => "step",
             Occurrence::Backfill { .. } => "backfill",
             Occurrence::Event(_) => "event",
             Occurrence::After { .. } | Occurrence::Joined { .. } => "after",
@@ -240,10 +251,12 @@ impl ExecutionRow {
         self.run() != self.id
     }
 
-    /// Milliseconds from the scheduled time to the fire. `None` for skips and backfills.
+    /// Milliseconds from the scheduled time to the fire. `None` for skips, backfills and steps.
     #[must_use]
     pub fn lateness_ms(&self) -> Option<u64> {
-        let in_time = self.fired_at.filter(|_| !matches!(self.occurrence, Occurrence::Backfill { .. }));
+        let in_time = self
+            .fired_at
+            .filter(|_| !matches!(self.occurrence, Occurrence::Backfill { .. } | Occurrence::Step { .. }));
         in_time.map(|fired| fired.since(self.scheduled_at).0)
     }
 
@@ -279,21 +292,37 @@ impl ExecutionRow {
         let header = &record.header;
         match &record.event {
             Event::TaskScheduled {
-                task, execution, occurrence, scheduled_at, task_version, held, ..
+                task,
+                execution,
+                occurrence,
+                scheduled_at,
+                task_version,
+                held,
+                binding,
+                ..
             } => {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
                 row.fired_at = Some(header.at);
                 row.clock_ahead_ms = header.ahead_ms;
-                row.reason = held.then_some(Reason::Held);
+                row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
+                row.binding = binding.clone();
                 Some(row)
             }
             Event::TaskSkipped {
-                task, execution, occurrence, scheduled_at, task_version, reason, ..
+                task,
+                execution,
+                occurrence,
+                scheduled_at,
+                task_version,
+                reason,
+                binding,
+                ..
             } => {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
                 row.status = Status::Skipped;
                 row.finished_at = Some(header.at);
                 row.reason = Some(Reason::Skipped(reason.clone()));
+                row.binding = binding.clone();
                 Some(row)
             }
             Event::TaskReopened {
@@ -347,6 +376,7 @@ impl ExecutionRow {
             run_cancelled: false,
             log_index: header.log_index,
             correlation_id: header.correlation_id.clone(),
+            binding: None,
         }
     }
 
@@ -380,7 +410,10 @@ impl ExecutionRow {
                 self.run_cancelled = matches!(run_event, RunEvent::RunCancelled { .. });
             }
             Event::TaskCancelRequested { cause, .. } => self.reason = Some(Reason::Cancelled(*cause)),
-            Event::TaskReopened { task_version, attempts, .. } => self.reopen(*task_version, *attempts, at),
+            Event::TaskReopened { task_version, attempts, binding, .. } => {
+                self.binding = binding.clone();
+                self.reopen(*task_version, *attempts, at);
+            }
             _ => self.finish(&record.event, at),
         }
     }

@@ -213,11 +213,12 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
 pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId, bool)> {
     match event {
         // With a million entries, a task lookup is much faster than an execution lookup.
-        Event::TaskScheduled { slot, task, task_version, .. }
-            if replica.tasks().get(*slot).is_some_and(|now| {
-                let timeout = now.rules.queue_timeout.or(now.rules.execution_timeout);
-                (now.id, now.version, timeout) == (*task, *task_version, None)
-            }) =>
+        Event::TaskScheduled { slot, task, task_version, execution, .. }
+            if !execution.is_step()
+                && replica.tasks().get(*slot).is_some_and(|now| {
+                    let timeout = now.rules.queue_timeout.or(now.rules.execution_timeout);
+                    (now.id, now.version, timeout) == (*task, *task_version, None)
+                }) =>
         {
             None
         }

@@ -87,7 +87,7 @@ impl Executor for SecretInjector {
         let done = match &mut action {
             Action::Http(action) => substitution.apply_to_call(action),
             Action::Process(action) => substitution.apply_to_program(action),
-            Action::Queue { .. } | Action::Builtin { .. } => Ok(()),
+            Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => Ok(()),
         };
         let done = done.map(|()| substitution.finish());
         order.action = action;

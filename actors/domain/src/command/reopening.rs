@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
+use crate::execution::binding::Binding;
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
+use crate::workflow::RecalledWorkflow;
 
 /// An ended execution that gets another attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,12 @@ pub struct Reopening {
     pub as_of: u64,
     /// The ended run that resumes with it, if it belongs to one.
     pub run: Option<Box<RecalledRun>>,
+    /// Its parameters.
+    #[serde(with = "Since::<19>")]
+    pub binding: Option<Arc<Binding>>,
+    /// What its steps had achieved, if it ran as a workflow.
+    #[serde(with = "Since::<19>")]
+    pub workflow: Option<Box<RecalledWorkflow>>,
 }
 
 /// A run of a chain that ended.

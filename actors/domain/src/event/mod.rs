@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command;
+use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Holder, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::task::rules::Rules;
@@ -110,6 +111,9 @@ pub enum Event {
         next: Option<Timestamp>,
         /// Whether it waits for an earlier execution of its task.
         held: bool,
+        /// Its parameters, or its place in a workflow.
+        #[serde(with = "Since::<19>")]
+        binding: Option<Arc<Binding>>,
     },
     /// An occurrence was not run, for a reason.
     TaskSkipped {
@@ -129,6 +133,9 @@ pub enum Event {
         next: Option<Timestamp>,
         /// The reason.
         reason: SkipReason,
+        /// Its parameters, or its place in a workflow.
+        #[serde(with = "Since::<19>")]
+        binding: Option<Arc<Binding>>,
     },
     /// Occurrences could not be fired in time, and the misfire policy does not run them.
     TaskMissed {
@@ -282,6 +289,9 @@ pub enum Event {
         retry_items: Option<Sealed>,
         /// Its cause document as JSON text, if any.
         cause: Option<Sealed>,
+        /// Its parameters, or its place in a workflow.
+        #[serde(with = "Since::<19>")]
+        binding: Option<Arc<Binding>>,
     },
     /// A worker joined.
     WorkerJoined {
@@ -510,4 +520,6 @@ pub enum Event {
     Deadline(crate::deadline::DeadlineEvent),
     /// A monitor changed.
     Monitor(crate::monitor::MonitorEvent),
+    /// A run of a workflow progressed.
+    Workflow(crate::workflow::WorkflowEvent, Since<19>),
 }

@@ -73,6 +73,32 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<13>,
     },
+    /// It is a step of a workflow that requires another to succeed, and that one did not.
+    NeedUnsuccessful {
+        /// The other step.
+        step: Arc<str>,
+        /// How it ended.
+        status: Status,
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// It is a step of a workflow whose `if` does not hold.
+    ValuesDiffer {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// It follows an approval that was not granted.
+    NotApproved {
+        /// The approval's step.
+        step: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// It is a step of a workflow whose run was cancelled or timed out.
+    RunStopped {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl SkipReason {
@@ -88,7 +114,12 @@ impl SkipReason {
             Self::Missed => "missed",
             Self::Paused => "paused",
             Self::Exhausted => "max_runs",
-            Self::Unsuccessful { .. } | Self::NoneFailed => "condition",
+            Self::Unsuccessful { .. }
+            | Self::NoneFailed
+            | Self::NeedUnsuccessful { .. }
+            | Self::ValuesDiffer { .. } => "condition",
+            Self::NotApproved { .. } => "not_approved",
+            Self::RunStopped { .. } => "run_stopped",
             Self::OwnerDisabled { .. } => "owner_disabled",
             Self::QuotaReached { .. } => "quota_reached",
         }
@@ -104,6 +135,12 @@ impl SkipReason {
             Self::Unsuccessful { task, status } => {
                 return format!("its condition cannot be met: {task} ended as {}", status.name()).into();
             }
+            Self::NeedUnsuccessful { step, status, .. } => {
+                return format!("its condition cannot be met: `{step}` ended as {}", status.name()).into();
+            }
+            Self::NotApproved { step, .. } => return format!("the approval `{step}` was not granted").into(),
+            Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
+            Self::RunStopped { .. } => "its run was cancelled or timed out",
             Self::NoneFailed => "its condition cannot be met: none of its dependencies failed",
             Self::Paused => "the task was paused",
             Self::OwnerDisabled { .. } => "the task's owner was a disabled user or a revoked API key",
@@ -140,6 +177,16 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<17>,
     },
+    /// A step of its workflow failed.
+    StepFailed {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// It is an approval, and a person rejected it.
+    Rejected {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl GiveUpCause {
@@ -153,6 +200,8 @@ impl GiveUpCause {
             // A monitor's grace period is its task's `queue_timeout`, and clients compare this code.
             Self::QueueTimeout | Self::NoPing { .. } => "queue_timeout",
             Self::OutcomeUnknown => "outcome_unknown",
+            Self::StepFailed { .. } => "step_failed",
+            Self::Rejected { .. } => "rejected",
         }
     }
 
@@ -164,6 +213,8 @@ impl GiveUpCause {
             Self::NotRetried => "the task does not retry failures of this class (retry.retry_on)",
             Self::ExecutionTimeout => "it did not finish within its time limit (execution_timeout)",
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
+            Self::StepFailed { .. } => "a step of the workflow failed",
+            Self::Rejected { .. } => "the approval was rejected",
             Self::NoPing { .. } => "the monitored job sent no ping in time",
             Self::OutcomeUnknown => {
                 "the outcome of the attempt is unknown, and it may run at most once (delivery: at_most_once)"

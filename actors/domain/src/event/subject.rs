@@ -64,6 +64,7 @@ impl Event {
             Self::Tenant(event) => event.name(),
             Self::Deadline(event) => event.name(),
             Self::Monitor(event) => event.name(),
+            Self::Workflow(event, _) => event.name(),
         }
     }
 
@@ -102,6 +103,7 @@ impl Event {
             Self::Corrected(what) => what.task(),
             Self::Deadline(event) => Some(event.task()),
             Self::Monitor(event) => event.task(),
+            Self::Workflow(event, _) => Some(event.task()),
             _ => None,
         }
     }
@@ -138,7 +140,14 @@ impl Event {
             Self::Placement(placement) => placement.execution(),
             Self::Chain(run_event) => Some(run_event.run()),
             Self::Deadline(event) => event.execution(),
+            Self::Workflow(event, _) => Some(event.execution()),
             _ => None,
         }
+    }
+
+    /// Whether the event is about a step of a workflow, and so says nothing about the task as a whole.
+    #[must_use]
+    pub fn is_of_step(&self) -> bool {
+        self.execution().is_some_and(ExecutionId::is_step)
     }
 }

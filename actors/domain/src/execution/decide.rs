@@ -116,7 +116,7 @@ fn is_known_to_have_failed(execution: &Execution, class: FailureClass) -> bool {
 }
 
 /// The final event of an execution whose cancellation was requested.
-fn stopped(execution: &Execution, cause: CancelCause, ended: Option<AttemptEnded>) -> Event {
+pub(crate) fn stopped(execution: &Execution, cause: CancelCause, ended: Option<AttemptEnded>) -> Event {
     let task = execution.task;
     let id = execution.id;
     match cause {
@@ -157,15 +157,17 @@ pub fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
     }
 }
 
-/// Cancels an execution: immediately if no worker holds it, otherwise once its worker confirms. Returns
+/// Cancels an execution: immediately if no worker holds it, otherwise once its worker confirms or its steps have ended. Returns
 /// `None` if cancellation was already requested.
 #[must_use]
 pub fn stop(execution: &Execution, cause: CancelCause) -> Option<Event> {
     let task = execution.task;
     let id = execution.id;
     match &execution.stage {
-        Stage::Running(_) if execution.cancelling.is_some() => None,
-        Stage::Running(_) => Some(Event::TaskCancelRequested { task, execution: id, cause }),
+        Stage::Running(_) | Stage::RunningSteps { .. } if execution.cancelling.is_some() => None,
+        Stage::Running(_) | Stage::RunningSteps { .. } => {
+            Some(Event::TaskCancelRequested { task, execution: id, cause })
+        }
         Stage::Held | Stage::Queued | Stage::Retrying { .. } => Some(stopped(execution, cause, None)),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::binding::Binding;
 use crate::codec::Since;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::task::rules::Rules;
@@ -117,6 +118,19 @@ pub enum Occurrence {
         /// The format version that added this variant.
         since: Since<17>,
     },
+    /// A step of a workflow, or an item of its matrix.
+    Step {
+        /// The run, identified by the workflow's execution.
+        run: ExecutionId,
+        /// The attempt of that execution, from 1. Each retry of the run is one.
+        round: u32,
+        /// The step's position in the workflow.
+        step: u16,
+        /// The item's position in the matrix.
+        item: Option<u32>,
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl Occurrence {
@@ -124,7 +138,7 @@ impl Occurrence {
     #[must_use]
     pub fn run_of(self, execution: ExecutionId) -> ExecutionId {
         match self {
-            Self::After { run, .. } => run,
+            Self::After { run, .. } | Self::Step { run, .. } => run,
             _ => execution,
         }
     }
@@ -182,6 +196,9 @@ pub struct Execution {
     /// Attempts whose worker was lost since it was last opened. Counted from format 16 on.
     #[serde(with = "Since::<16>")]
     pub losses: u32,
+    /// Its parameters, or its place in a workflow.
+    #[serde(with = "Since::<19>")]
+    pub binding: Option<Arc<Binding>>,
 }
 
 impl Execution {
@@ -190,6 +207,12 @@ impl Execution {
     #[must_use]
     pub fn run(&self) -> ExecutionId {
         self.occurrence.run_of(self.id)
+    }
+
+    /// The values of its parameters as a JSON object.
+    #[must_use]
+    pub fn parameters(&self) -> Option<&str> {
+        self.binding.as_ref()?.parameters.as_ref()?.text()
     }
 
     /// The correlation ID of the execution and its successors. Defaults to the execution's own ID.
@@ -203,7 +226,7 @@ impl Execution {
     pub fn status(&self) -> Status {
         match self.stage {
             Stage::Held | Stage::Queued => Status::Queued,
-            Stage::Running(_) => Status::Running,
+            Stage::Running(_) | Stage::RunningSteps { .. } => Status::Running,
             Stage::Retrying { .. } => Status::Retrying,
         }
     }
@@ -213,7 +236,7 @@ impl Execution {
     pub fn grant(&self) -> Option<&Grant> {
         match &self.stage {
             Stage::Running(grant) => Some(grant),
-            Stage::Held | Stage::Queued | Stage::Retrying { .. } => None,
+            Stage::Held | Stage::Queued | Stage::Retrying { .. } | Stage::RunningSteps { .. } => None,
         }
     }
 }
@@ -221,7 +244,7 @@ impl Execution {
 /// The stage of an open execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// It waits for an earlier execution of its task to end.
+    /// It waits for an earlier execution of its task to end, or for an approval.
     Held,
     /// It waits for a worker.
     Queued,
@@ -231,6 +254,11 @@ pub enum Stage {
     Retrying {
         /// That time.
         until: Timestamp,
+    },
+    /// It is a workflow whose steps run. No worker holds it, and no token can end it.
+    RunningSteps {
+        /// The format version that added this variant.
+        since: Since<19>,
     },
 }
 
@@ -251,7 +279,7 @@ impl Grant {
     pub fn of_node(&self) -> Option<(NodeId, Incarnation)> {
         match self.holder {
             Holder::Node { node, incarnation } => Some((node, incarnation)),
-            Holder::Outside { .. } => None,
+            Holder::Outside { .. } | Holder::Cluster { .. } => None,
         }
     }
 }
@@ -273,6 +301,11 @@ pub enum Holder {
         /// The lease duration, counted from each heartbeat.
         lease: Span,
     },
+    /// The state machine, which runs the steps of a workflow. It occurs in events, but in no [`Grant`].
+    Cluster {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl fmt::Display for Holder {
@@ -280,6 +313,7 @@ impl fmt::Display for Holder {
         match self {
             Self::Node { node, .. } => write!(formatter, "node {node}"),
             Self::Outside { worker, .. } => write!(formatter, "worker {worker}"),
+            Self::Cluster { .. } => formatter.write_str("the cluster"),
         }
     }
 }
@@ -304,5 +338,15 @@ pub enum CancelCause {
     MonitorReset {
         /// The format version that added this variant.
         since: Since<17>,
+    },
+    /// It is a step of a workflow whose run timed out.
+    RunTimedOut {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// It is a workflow, and one of its steps was cancelled.
+    StepCancelled {
+        /// The format version that added this variant.
+        since: Since<19>,
     },
 }

@@ -31,7 +31,7 @@ impl Execution {
         let (retry, queued) = match self.stage {
             Stage::Retrying { until } => (Some(until), false),
             Stage::Held | Stage::Queued => (None, true),
-            Stage::Running(_) => (None, false),
+            Stage::Running(_) | Stage::RunningSteps { .. } => (None, false),
         };
         let queue = self.rules.queue_timeout.filter(|_| queued).map(|most| self.queued_at.plus(most));
         // Do not cancel an execution twice.

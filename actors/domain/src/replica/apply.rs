@@ -15,6 +15,7 @@ use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
 use crate::timestamp::{Stamp, Timestamp};
+use crate::workflow::WorkflowRequest;
 
 impl Replica {
     /// Applies one committed command of the entry at `index` and appends its records to those of the entry.
@@ -47,8 +48,7 @@ impl Replica {
                 let mut step = ApplyContext::new(self, index, command.stamp, None, records);
                 let outcome = step.execute(&command.request);
                 step.follow_monitors();
-                step.follow();
-                step.grant();
+                step.follow_and_grant();
                 CommandResponse { index, outcome }
             }
             Origin::Client(client) => {
@@ -64,8 +64,7 @@ impl Replica {
                 let outcome = step.admit(&client.tenant, known).and_then(|()| step.execute(&command.request));
                 step.as_scheduler(ApplyContext::follow_monitors);
                 // The command may have unblocked work, even that of another tenant.
-                step.as_scheduler(ApplyContext::follow);
-                step.as_scheduler(ApplyContext::grant);
+                step.as_scheduler(ApplyContext::follow_and_grant);
                 let response = CommandResponse { index, outcome };
                 if step.replica.is_gone(step.tenant) {
                     // Recording the response must not recreate a deleted tenant.
@@ -142,14 +141,17 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Appends an event to its tenant's hash chain and applies it to the state.
-    pub(super) fn record(&mut self, tenant: TenantId, event: Event) {
+    pub(super) fn record(&mut self, tenant: TenantId, mut event: Event) {
         let Some(head) = self.replica.tenants.get(tenant.0 as usize).map(|tenant| tenant.head) else {
             return;
         };
         let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
-        let stream = slot.map(|slot| {
-            let task = slot.and_then(|slot| self.replica.tasks.get(slot));
+        let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
+        if let Some(task) = task.filter(|task| task.rules.has_parameters) {
+            self.replica.bind_parameters(task, &mut event);
+        }
+        let stream = slot.map(|_| {
             let stream = task.map(|task| task.stream).unwrap_or_default();
             StreamLink { position: stream.length + 1, previous: stream.last }
         });
@@ -222,6 +224,10 @@ impl<'a> ApplyContext<'a> {
     /// execution.
     fn correlation_of(&self, event: &Event, open: Option<&Arc<Execution>>) -> Arc<str> {
         let backfill = match event {
+            Event::TaskScheduled { occurrence: Occurrence::Step { run, .. }, .. }
+            | Event::TaskSkipped { occurrence: Occurrence::Step { run, .. }, .. } => {
+                return self.replica.executions.get(run).map(|whole| whole.correlation()).unwrap_or_default();
+            }
             Event::TaskScheduled { occurrence: Occurrence::Backfill { backfill, .. }, .. } => Some(backfill),
             Event::BackfillEnded { backfill, .. } => Some(backfill),
             _ => None,
@@ -283,7 +289,7 @@ impl<'a> ApplyContext<'a> {
             Request::PauseTask { task, terms } => self.pause(*task, terms),
             Request::ResumeTask { task } => self.resume(*task),
             Request::DeleteTask { task, expected_version } => self.delete(*task, *expected_version),
-            Request::RunTask { task } => self.run(*task),
+            Request::RunTask { task } => self.run(*task, None),
             Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
             Request::CancelExecution { execution } => self.cancel(*execution),
             Request::RetryExecution(reopening) => self.reopen(reopening),
@@ -344,6 +350,10 @@ impl<'a> ApplyContext<'a> {
             Request::CheckDeadlines { checks, .. } => self.check_deadlines(checks),
             Request::ReportQueues { unattended, attended, .. } => self.report_queues(unattended, attended),
             Request::Monitor(request) => self.monitor(request),
+            Request::Workflow(WorkflowRequest::Run { task, parameters }, _) => {
+                self.run(*task, Some(parameters))
+            }
+            Request::Workflow(WorkflowRequest::Decide(decision), _) => self.decide_approval(decision),
         }
     }
 
@@ -373,9 +383,17 @@ impl<'a> ApplyContext<'a> {
         self.client.map(|client| client.subject.clone()).unwrap_or_default()
     }
 
+    /// Starts the steps that are due, and the workflows and attempts that can run.
+    fn follow_and_grant(&mut self) {
+        self.follow();
+        self.renew_rate_limits();
+        self.start_workflows();
+        self.follow_workflows();
+        self.grant();
+    }
+
     /// Grants as many attempts as possible, up to the per-command limit.
     fn grant(&mut self) {
-        self.renew_rate_limits();
         for _ in 0..GRANTS_PER_COMMAND_MAX {
             let Some((execution, node, incarnation)) = next_grant(&self.replica.queue, &self.replica.workers)
             else {

@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
         let state = guard
             .and_then(|guard| self.replica.queue.breaker(tenant, &guard.target))
             .map(|known| known.state);
-        if matches!(event, Event::TaskCompleted { .. }) {
+        if matches!(event, Event::TaskCompleted { .. }) && !open.id.is_step() {
             self.record_passed_deadlines(tenant, open.task);
         }
         self.record(tenant, event);

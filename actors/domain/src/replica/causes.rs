@@ -2,7 +2,9 @@
 
 use super::Replica;
 use crate::execution::state::{Execution, Occurrence};
+use crate::identifier::{ExecutionId, TaskId};
 use crate::json::quoted;
+use crate::task::rules::Rules;
 use crate::timestamp::Timestamp;
 
 impl Replica {
@@ -12,15 +14,29 @@ impl Replica {
         if let Some(brought) = &execution.cause {
             return brought.text().map(str::to_owned);
         }
-        match execution.occurrence {
+        self.cause_of_occurrence(execution.task, &execution.rules, execution.id, execution.occurrence)
+    }
+
+    /// The cause of an execution that is open or about to be.
+    pub(super) fn cause_of_occurrence(
+        &self,
+        task: TaskId,
+        rules: &Rules,
+        execution: ExecutionId,
+        occurrence: Occurrence,
+    ) -> Option<String> {
+        match occurrence {
             Occurrence::Event(event) => {
                 let publication = self.publications.get(event)?;
                 Some(event_document(&publication.name, publication.payload.text()?, publication.at))
             }
-            Occurrence::After { .. } | Occurrence::Joined { .. } => self.chains.cause_of(execution),
+            Occurrence::After { .. } | Occurrence::Joined { .. } => {
+                self.chains.cause_of(task, rules, execution, occurrence)
+            }
             Occurrence::Scheduled(_)
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
+            | Occurrence::Step { .. }
             | Occurrence::Moved(_)
             | Occurrence::Backfill { .. } => None,
         }

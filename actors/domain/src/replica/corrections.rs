@@ -101,7 +101,7 @@ impl Replica {
             match &mut open.stage {
                 Stage::Retrying { until } if open.queued_at > to => *until = until.minus(by),
                 Stage::Running(grant) => grant.since = back(grant.since),
-                Stage::Held | Stage::Queued | Stage::Retrying { .. } => {}
+                Stage::Held | Stage::Queued | Stage::Retrying { .. } | Stage::RunningSteps { .. } => {}
             }
             open.fired_at = back(open.fired_at);
             open.queued_at = back(open.queued_at);

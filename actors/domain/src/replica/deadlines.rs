@@ -207,7 +207,7 @@ impl Replica {
         {
             return self.deadlines.set_rule((tenant, *task), rules.deadline.as_deref());
         }
-        if self.deadlines.tasks.is_empty() {
+        if self.deadlines.tasks.is_empty() || record.event.is_of_step() {
             return;
         }
         let key = record.event.task().map(|task| (tenant, task));
@@ -279,7 +279,11 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::ByHand
         | SkipReason::Paused
         | SkipReason::Exhausted
-        | SkipReason::NoneFailed => true,
+        | SkipReason::NoneFailed
+        | SkipReason::NeedUnsuccessful { .. }
+        | SkipReason::ValuesDiffer { .. }
+        | SkipReason::NotApproved { .. }
+        | SkipReason::RunStopped { .. } => true,
         // The response to a manual start already reports the skip.
         SkipReason::Overlap
         | SkipReason::OverlapQueueFull

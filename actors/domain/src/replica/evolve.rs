@@ -10,7 +10,7 @@ use super::window::CommandTimes;
 use super::{Replica, Tenant};
 use crate::command::Change;
 use crate::event::{Event, PauseCause};
-use crate::execution::state::{Execution, Grant, Occurrence, Stage, Status};
+use crate::execution::state::{Execution, Grant, Holder, Occurrence, Stage, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::planted::{self, Bug};
 use crate::record::{ChainHead, Record};
@@ -23,9 +23,6 @@ use crate::timestamp::Timestamp;
 /// The format version from which the state tracks when a task was resumed, which instants it skipped, when a
 /// retry wait began, and how often the window was advanced.
 pub(super) const HISTORY_FIELDS_SINCE: u8 = 10;
-
-/// The format version from which executions record who requested them.
-const REQUESTERS_SINCE: u8 = 13;
 
 impl Replica {
     /// Applies a record to the state. Records must arrive in the order in which they were created.
@@ -42,6 +39,7 @@ impl Replica {
         }
         self.follow_deadlines(record);
         self.evolve_monitors(record);
+        self.evolve_workflows(record);
         match &record.event {
             Event::TaskCreated { .. }
             | Event::TaskUpdated { .. }
@@ -97,7 +95,7 @@ impl Replica {
             | Event::TaskLost { .. }
             | Event::TaskReopened { .. } => self.evolve_execution(record),
             // Applied above.
-            Event::Monitor(_) => {}
+            Event::Monitor(_) | Event::Workflow(..) => {}
             // Informational only; no decision depends on these.
             Event::TaskProgress { .. } | Event::TaskResultRefused { .. } => {}
         }
@@ -202,11 +200,11 @@ impl Replica {
 
     fn evolve_occurrence(&mut self, record: &Record) {
         match &record.event {
-            Event::TaskScheduled { slot, execution, occurrence, scheduled_at, next, held, .. } => {
+            Event::TaskScheduled { slot, occurrence, next, .. } => {
                 self.settle_occurrence(*slot, *occurrence, *next, 1);
-                let stage = if *held { Stage::Held } else { Stage::Queued };
-                self.open(record, *slot, *execution, *occurrence, *scheduled_at, stage, 0);
+                self.open(record);
             }
+            Event::TaskSkipped { occurrence: Occurrence::Step { .. }, .. } => {}
             Event::TaskSkipped { slot, task, execution, occurrence, scheduled_at, next, .. } => {
                 self.settle_occurrence(*slot, *occurrence, *next, 0);
                 self.chains.skipped(*task, *execution, *occurrence, record.header.sequence);
@@ -269,7 +267,10 @@ impl Replica {
                     task.count_runs(runs);
                 }
             }
-            Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Monitor { .. } => {}
+            Occurrence::Manual(_)
+            | Occurrence::Backfill { .. }
+            | Occurrence::Monitor { .. }
+            | Occurrence::Step { .. } => {}
         }
     }
 
@@ -294,66 +295,15 @@ impl Replica {
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the fields of a new execution, from two events")]
-    fn open(
-        &mut self,
-        record: &Record,
-        slot: u32,
-        id: ExecutionId,
-        occurrence: Occurrence,
-        scheduled_at: Timestamp,
-        stage: Stage,
-        attempts: u32,
-    ) {
-        self.turns += 1;
-        let turn = self.turns;
-        let Some(task) = self.tasks.get_mut(slot) else { return };
-        task.activity.change(|activity| {
-            if activity.open.is_empty() {
-                // Most tasks have one at a time.
-                activity.open.reserve_exact(1);
-            }
-            activity.open.push(id);
-        });
-        let execution = Execution {
-            id,
-            task: task.id,
-            slot,
-            tenant: task.tenant,
-            task_version: task.version,
-            occurrence,
-            scheduled_at,
-            fired_at: record.header.at,
-            queued_at: record.header.at,
-            log_index: record.header.log_index,
-            correlation_id: record.header.correlation_id.clone(),
-            rules: task.rules.clone(),
-            definition: task.definition.clone(),
-            priority: task.rules.priority,
-            turn,
-            stage,
-            attempts,
-            failures: 0,
-            losses: 0,
-            cancelling: None,
-            retry_items: None,
-            cause: None,
-            requested_by: Some(record.header.actor.clone())
-                .filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty()),
-        };
-        if execution.stage == Stage::Queued {
-            self.queue.push(&execution);
-        }
-        self.backfill_execution_opened(occurrence);
-        self.chains.began(&execution);
-        self.publications.began(occurrence);
-        self.quotas.change(execution.tenant, |used| used.open_executions += 1);
-        self.executions.insert(id, Arc::new(execution));
-    }
-
     fn evolve_execution(&mut self, record: &Record) {
         let at = record.header.at;
         match &record.event {
+            Event::TaskStarted { execution, holder: Holder::Cluster { since }, .. } => {
+                self.move_to(&record.event, *execution, Stage::RunningSteps { since: *since }, |open| {
+                    open.attempts += 1;
+                    open.queued_at = at;
+                });
+            }
             Event::TaskStarted { execution, holder, .. } => {
                 let grant = Grant { holder: holder.clone(), token: record.header.sequence, since: at };
                 self.move_to(&record.event, *execution, Stage::Running(grant), |open| open.attempts += 1);
@@ -389,23 +339,9 @@ impl Replica {
             Event::TaskTimedOut { execution, .. } => self.close(*execution, Status::TimedOut, record),
             Event::TaskCancelled { execution, .. } => self.close(*execution, Status::Cancelled, record),
             Event::TaskLost { execution, .. } => self.close(*execution, Status::Lost, record),
-            Event::TaskReopened {
-                slot,
-                execution,
-                occurrence,
-                scheduled_at,
-                attempts,
-                retry_items,
-                cause,
-                ..
-            } => {
+            Event::TaskReopened { execution, .. } => {
                 self.reopened.insert(*execution, (record.header.log_index, at));
-                self.open(record, *slot, *execution, *occurrence, *scheduled_at, Stage::Queued, *attempts);
-                if let Some(open) = self.executions.get_mut(execution) {
-                    let open = Arc::make_mut(open);
-                    open.retry_items = retry_items.clone();
-                    open.cause = cause.clone();
-                }
+                self.open(record);
             }
             other => not_handled(other),
         }
@@ -437,6 +373,7 @@ impl Replica {
                 }
                 self.queue.grant(open);
             }
+            Stage::RunningSteps { .. } => self.queue.grant(open),
             Stage::Held | Stage::Retrying { .. } => {}
         }
     }
@@ -447,6 +384,7 @@ impl Replica {
         let Some(open) = self.executions.get(&id) else { return };
         match &open.stage {
             Stage::Queued => self.queue.remove(open),
+            Stage::RunningSteps { .. } => self.queue.release(open),
             Stage::Running(grant) => {
                 self.queue.release(open);
                 if let Some(succeeded) = succeeded {
@@ -470,6 +408,12 @@ impl Replica {
         self.detach_execution(id, target_succeeded(&record.event));
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
+        if id.is_step() {
+            return self.workflows.step_ended(&open, status, result_in(&record.event));
+        }
+        if open.rules.is_workflow() {
+            self.workflows.forget(id);
+        }
         self.backfill_execution_ended(open.occurrence);
         self.chains.ended(&open, status, result_in(&record.event), record.header.sequence);
         self.publications.ended(open.occurrence);

@@ -2,6 +2,7 @@
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use crate::codec::Since;
 use crate::command::{Reopening, Report};
 use crate::event::{Event, RequeueCause};
 use crate::execution::decide as execution_rules;
@@ -57,7 +58,9 @@ impl ApplyContext<'_> {
         if ExecutionId::of(reopening.task, reopening.occurrence, reopening.scheduled_at) != id {
             return Err(Rejection::NoSuchExecution);
         }
-        if matches!(reopening.status, Status::Succeeded) || !reopening.status.is_final() {
+        self.resumed_workflow(reopening)?;
+        let repeats_step = reopening.workflow.as_ref().is_some_and(|workflow| workflow.from.is_some());
+        if reopening.status == Status::Succeeded && !repeats_step || !reopening.status.is_final() {
             return Err(Rejection::WrongStatus { status: reopening.status });
         }
         if self.replica.reopened.get(&id).is_some_and(|(index, _)| *index > reopening.as_of) {
@@ -78,12 +81,16 @@ impl ApplyContext<'_> {
             execution: reopening.execution,
             occurrence: reopening.occurrence,
             scheduled_at: reopening.scheduled_at,
-            task_version: task.version,
+            task_version: reopening.workflow.as_ref().map_or(task.version, |workflow| workflow.version),
             attempts: reopening.attempts,
             status: reopening.status,
             retry_items: reopening.retry_items.clone(),
             cause: reopening.cause.clone(),
+            binding: reopening.binding.clone(),
         };
+        if let Ok(Some(resumed)) = self.resumed_workflow(reopening) {
+            self.record(self.tenant, Event::Workflow(resumed, Since));
+        }
         self.record(self.tenant, event);
     }
 
@@ -137,7 +144,7 @@ impl ApplyContext<'_> {
     /// If the execution has ended, starts the work that waited for it: the next execution of its task, or the
     /// next instant of its backfill.
     pub(super) fn continue_after(&mut self, ended: &Execution) {
-        if self.replica.executions.contains_key(&ended.id) {
+        if ended.id.is_step() || self.replica.executions.contains_key(&ended.id) {
             return;
         }
         self.as_scheduler(|step| step.release_waiting(ended));

@@ -122,12 +122,12 @@ impl ApplyContext<'_> {
 
     /// Rejects a task that requests a missing pool, or more than a pool's capacity.
     pub(super) fn check_pools(&self, tenant: TenantId, rules: &Rules) -> Result<(), Rejection> {
-        let Some(claims) = &rules.claims else { return Ok(()) };
-        if claims.resources.len() > RESOURCES_PER_TASK_MAX {
+        let own = rules.claims.iter().flat_map(|claims| &claims.resources);
+        if own.clone().count() > RESOURCES_PER_TASK_MAX {
             let limit = RESOURCES_PER_TASK_MAX as u64;
             return Err(Rejection::TooMany { what: "pools of one task".into(), limit });
         }
-        for (name, asked) in &claims.resources {
+        for (name, asked) in own.chain(&rules.step_resources) {
             let pool = self.replica.queue.limit(tenant, &ConcurrencyLimit::Pool(name.clone()));
             let pool = pool.ok_or_else(|| Rejection::NoSuchPool { name: name.clone() })?;
             if *asked > pool.capacity {

@@ -33,7 +33,9 @@ mod limits;
 mod listeners;
 pub mod monitors;
 pub mod notifications;
+mod opening;
 mod owners;
+mod parameters;
 mod pauses;
 pub mod placement;
 mod publications;
@@ -72,7 +74,7 @@ use backfills::Backfill;
 use bloom_index::{BloomIndex, BloomQuery};
 use bulk::Bulk;
 use calendars::Calendars;
-use chains::Chains;
+use chains::{Chains, Workflows};
 use corrections::Corrections;
 use deadlines::Deadlines;
 use index::Index;
@@ -129,6 +131,7 @@ pub struct Replica {
     publications: Publications,
     calendars: Calendars,
     chains: Chains,
+    workflows: Workflows,
     /// The version of the zone data by which every task is planned; empty if none was adopted.
     zone_data: Arc<str>,
     /// The newest version of the formats that every member reads.
@@ -186,6 +189,7 @@ impl Default for Replica {
             publications: Publications::default(),
             calendars: Calendars::default(),
             chains: Chains::default(),
+            workflows: Workflows::default(),
             zone_data: Arc::default(),
             // Every release replays a log starting from this version.
             format: codec::OLDEST,
@@ -376,6 +380,8 @@ impl Replica {
     pub fn left_over(&self) -> bool {
         self.bulks.values().any(Bulk::committed)
             || self.chains.left_over()
+            || self.workflows.left_over()
+            || self.queue.next_workflow().is_some()
             || self.publications.left_over()
             || self.monitors.is_migrating()
             || self.workers.values().any(|worker| worker.condition == Condition::Lost)

@@ -18,6 +18,7 @@ use super::placement::Condition;
 use crate::activity::Activity;
 use crate::event::{Distribution, Event, RequeueCause};
 use crate::execution::decide as execution_rules;
+use crate::execution::state::Stage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use crate::record::Record;
 use crate::task::decide as task_rules;
@@ -109,6 +110,8 @@ impl ApplyContext<'_> {
     /// Marks the remaining at-most-once executions as lost. They were queued or held by an external worker.
     fn lose_at_most_once_executions(&mut self) {
         let open = self.replica.executions.values();
+        // A workflow ends with its steps.
+        let open = open.filter(|open| !matches!(open.stage, Stage::RunningSteps { .. }));
         let once = open.filter(|open| open.rules.delivery == Delivery::AtMostOnce).map(|open| open.id);
         for id in once.collect::<Vec<ExecutionId>>() {
             let Some(open) = self.replica.executions.get(&id).cloned() else { continue };

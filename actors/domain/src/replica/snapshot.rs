@@ -17,7 +17,7 @@ use super::backfills::Backfill;
 use super::bloom_index::BloomIndex;
 use super::bulk::Bulk;
 use super::calendars::{Calendars, CalendarsSnapshot};
-use super::chains::{self, Chains};
+use super::chains::{self, Chains, WorkflowRun, Workflows};
 use super::corrections::Corrections;
 use super::deadlines::{Deadlines, DeadlinesSnapshot};
 use super::index::Index;
@@ -61,6 +61,7 @@ pub struct Snapshot {
     publications: Vec<(CommandId, Arc<Publication>)>,
     calendars: Calendars,
     chains: chains::ChainsSnapshot,
+    workflows: Vec<(ExecutionId, Arc<WorkflowRun>)>,
     queue: placement::QueueSnapshot,
     zone_data: Arc<str>,
     format: u8,
@@ -119,6 +120,9 @@ struct Header {
     deadlines: DeadlinesSnapshot,
     #[serde(with = "Since::<17>")]
     monitors: Monitors,
+    /// The number of parts with runs of workflows, which follow the part with alert rules.
+    #[serde(with = "Since::<19>")]
+    workflows: u64,
 }
 
 /// Why a snapshot cannot be restored.
@@ -154,6 +158,7 @@ impl Replica {
             publications: self.publications.kept().collect(),
             calendars: self.calendars.clone(),
             chains: self.chains.to_snapshot(),
+            workflows: self.workflows.to_snapshot(),
             queue: self.queue.keep(),
             zone_data: self.zone_data.clone(),
             format: self.format,
@@ -196,6 +201,7 @@ impl Replica {
         let security = read_part_if(header.has_security, "snapshot secrets", reader)?;
         let notifications = read_notifications(&header, reader)?;
         let alerts = read_part_if(header.has_alerts, "snapshot alerts", reader)?;
+        let workflows = read_workflows(header.workflows, reader)?;
         let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.of_node().is_none());
         let leased = executions.values().filter(|open| outside(open)).map(|open| open.id).collect();
         let mut pool_users = UsageCounts::default();
@@ -210,6 +216,7 @@ impl Replica {
             tenants,
             calendars: Calendars::restore(calendars, tasks.iter()),
             chains: Chains::restore(chains, tasks.iter()),
+            workflows,
             backfills: backfills.into_iter().collect(),
             listeners: Listeners::of(tasks.iter()),
             publications,
@@ -297,6 +304,7 @@ impl Snapshot {
             settings: self.settings.clone(),
             node_lease: self.node_lease,
             trackers: self.notifications.trackers.len() as u64,
+            workflows: self.workflows.len() as u64,
             has_alerts: self.alerts != Alerts::default(),
             monitors: self.monitors.clone(),
             quotas: self.quotas.clone(),
@@ -331,7 +339,10 @@ impl Snapshot {
             write_part(&self.notifications, writer)?;
             self.notifications.trackers.iter().try_for_each(|tracker| write_part(&tracker, writer))?;
         }
-        if header.has_alerts { write_part(&self.alerts, writer) } else { Ok(()) }
+        if header.has_alerts {
+            write_part(&self.alerts, writer)?;
+        }
+        self.workflows.iter().try_for_each(|run| write_part(run, writer))
     }
 
     /// The hash of the state.
@@ -361,6 +372,15 @@ fn read_publications(count: u64, reader: &mut dyn Read) -> Result<Publications, 
         publications.keep(id, publication);
     }
     Ok(publications)
+}
+
+fn read_workflows(count: u64, reader: &mut dyn Read) -> Result<Workflows, SnapshotError> {
+    let mut workflows = Workflows::default();
+    for _ in 0..count {
+        let (id, run) = read_part("snapshot workflow", reader)?;
+        workflows.restore(id, run);
+    }
+    Ok(workflows)
 }
 
 fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned), SnapshotError> {

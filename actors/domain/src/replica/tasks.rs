@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::apply::{ApplyContext, check_limit};
 use crate::command::{Change, Due, NewTask, Replanned};
 use crate::event::Event;
+use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -156,7 +157,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    pub(super) fn run(&mut self, task: TaskId) -> Result<Accepted, Rejection> {
+    pub(super) fn run(&mut self, task: TaskId, parameters: Option<&Sealed>) -> Result<Accepted, Rejection> {
         let current = self.own_task(task)?;
         self.require_enabled_owner(task)?;
         self.check_open_quota(self.tenant)?;
@@ -164,7 +165,12 @@ impl ApplyContext<'_> {
         let occurrence = Occurrence::Manual(command);
         let execution = ExecutionId::of(task, occurrence, self.at);
         let events = task_rules::run(current, &self.replica.executions, occurrence, self.at)?;
-        for event in events {
+        for mut event in events {
+            if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = &mut event {
+                let given =
+                    |values: &Sealed| Binding { parameters: Some(values.clone()), ..Binding::default() };
+                *binding = parameters.map(given).map(Arc::new);
+            }
             self.record(self.tenant, event);
         }
         let status = self.replica.executions.get(&execution).map_or(Status::Skipped, |open| open.status());

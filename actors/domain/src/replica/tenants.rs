@@ -88,6 +88,10 @@ impl Replica {
     }
 
     fn forget_execution(&mut self, id: ExecutionId) {
+        let steps: Vec<ExecutionId> =
+            self.workflow_run(id).into_iter().flat_map(|run| run.open_steps()).collect();
+        steps.into_iter().for_each(|step| self.forget_execution(step));
+        self.workflows.forget(id);
         self.detach_execution(id, None);
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
@@ -110,6 +114,7 @@ impl Replica {
         self.publications.forget(tenant);
         self.calendars.forget(tenant);
         self.chains.forget(tenant);
+        self.workflows.forget_tenant(tenant);
         self.security.forget(tenant);
         self.notifications.forget(tenant);
         self.alerts.forget(tenant);

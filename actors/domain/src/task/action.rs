@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::timestamp::Span;
+use crate::workflow::Step;
 
 /// The work of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +31,30 @@ pub enum Action {
         /// JSON text of its parameters.
         parameters: Option<String>,
     },
+    /// Runs steps.
+    Workflow {
+        /// The steps; each comes after those that it needs.
+        steps: Vec<Step>,
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+}
+
+impl Action {
+    /// The steps of a workflow; none for other actions.
+    #[must_use]
+    pub fn steps(&self) -> &[Step] {
+        match self {
+            Self::Workflow { steps, .. } => steps,
+            _ => &[],
+        }
+    }
+
+    /// The actions that workers run: those of a workflow's steps, or else this one.
+    pub fn leaves(&self) -> impl Iterator<Item = &Self> {
+        let own = Some(self).filter(|own| !matches!(own, Self::Workflow { .. }));
+        own.into_iter().chain(self.steps().iter().filter_map(Step::action))
+    }
 }
 
 /// A call of a URL.

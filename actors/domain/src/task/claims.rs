@@ -44,6 +44,8 @@ impl Claims {
             max_concurrent: definition.max_concurrent,
             guard: definition
                 .circuit_breaker
+                // Each step has a breaker for its own target.
+                .filter(|_| !matches!(definition.action, Action::Workflow { .. }))
                 .map(|breaker| Guard { target: target(&definition.action), breaker }),
         };
         (claims != Self::default()).then_some(claims)
@@ -64,6 +66,7 @@ pub fn target(action: &Action) -> Arc<str> {
         Action::Process(process) => format!("process:{}", process.program).into(),
         Action::Queue { queue, .. } => format!("queue:{queue}").into(),
         Action::Builtin { .. } => "builtin".into(),
+        Action::Workflow { .. } => "workflow".into(),
     }
 }
 

@@ -13,7 +13,7 @@ use super::state::{Override, PauseTerms, Phase, Task};
 use crate::codec::Since;
 use crate::command::{Change, Due, NewTask, Replanned, SetBack, SkippedRange, SkippedRangeCause};
 use crate::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
-use crate::execution::state::{CancelCause, Execution, Occurrence, Stage};
+use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
 use crate::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, OVERRIDES_PER_TASK_MAX};
@@ -230,6 +230,7 @@ pub fn backfill(task: &Task, backfill: CommandId, instant: Timestamp) -> Event {
         task_version: task.version,
         next: task.next,
         held: false,
+        binding: None,
     }
 }
 
@@ -307,6 +308,7 @@ pub fn skip_run(events: Vec<Event>, following: Option<Timestamp>, reason: SkipRe
         task_version: *task_version,
         next: following,
         reason,
+        binding: None,
     }]
 }
 
@@ -342,6 +344,7 @@ fn start(
         task_version: task.version,
         next: following.after_run,
         held,
+        binding: None,
     };
     let skipped = |reason| skipped(task, occurrence, scheduled_at, following.after_skip, reason);
     let rivals: Vec<&Arc<Execution>> = overlapping(task, open).collect();
@@ -363,7 +366,7 @@ fn start(
             let stop =
                 |other: &&Arc<Execution>| crate::execution::decide::stop(other, CancelCause::Superseded);
             let mut events: Vec<Event> = rivals.iter().filter_map(stop).collect();
-            let running = rivals.iter().any(|other| other.grant().is_some());
+            let running = rivals.iter().any(|other| other.status() == Status::Running);
             events.push(scheduled(running));
             events
         }
@@ -396,6 +399,7 @@ fn skipped(
         task_version: task.version,
         next,
         reason,
+        binding: None,
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
+use super::parameters::Parameter;
 use super::retry_on::RetryOn;
 use super::trigger::Trigger;
 use crate::codec::Since;
@@ -84,6 +85,9 @@ pub struct Definition {
     /// When an occurrence must have succeeded.
     #[serde(with = "Since::<17>")]
     pub deadline: Option<Deadline>,
+    /// Its parameters, by name.
+    #[serde(with = "Since::<19>")]
+    pub parameters: BTreeMap<String, Parameter>,
 }
 
 /// The rights with which a definition was saved.
@@ -142,6 +146,7 @@ impl Definition {
             author: None,
             max_losses: None,
             deadline: None,
+            parameters: BTreeMap::new(),
         }
     }
 

@@ -56,7 +56,7 @@ pub fn action_of(definition: Definition, cause: Option<&str>) -> Result<Action, 
 
 fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> Result<(), InputsError> {
     let cause = Json::parse(cause).ok_or(InputsError::NotJson { what: "the cause" })?;
-    let (what, text) = document(action);
+    let (what, text) = document(action)?;
     let mut body = read(what, text.as_deref())?;
     let mut values = BTreeMap::new();
     let mut value_bytes = 0;
@@ -100,20 +100,21 @@ pub fn misplaced(
     action: &mut Action,
     inputs: &BTreeMap<String, String>,
 ) -> Result<Vec<(String, InsertError)>, InputsError> {
-    let (what, text) = document(action);
+    let (what, text) = document(action)?;
     let mut body = read(what, text.as_deref())?;
     let places = inputs.keys().map(|target| (target.clone(), body.put(target, Json::null())));
     Ok(places.filter_map(|(target, put)| Some((target, put.err()?))).collect())
 }
 
 /// The JSON document of an action and its name. An absent document is an empty object.
-fn document(action: &mut Action) -> (&'static str, &mut Option<String>) {
-    match action {
+fn document(action: &mut Action) -> Result<(&'static str, &mut Option<String>), InputsError> {
+    Ok(match action {
         Action::Http(http) => ("the body", &mut http.body),
         Action::Process(process) => ("stdin", &mut process.stdin),
         Action::Queue { payload, .. } => ("the payload", payload),
         Action::Builtin { parameters, .. } => ("the parameters", parameters),
-    }
+        Action::Workflow { .. } => return Err(InputsError::NotJson { what: "a workflow" }),
+    })
 }
 
 fn read(what: &'static str, text: Option<&str>) -> Result<Json, InputsError> {
@@ -135,7 +136,7 @@ mod tests {
     }
 
     fn payload_of(definition: Definition, cause: Option<&str>) -> Result<Option<String>, InputsError> {
-        action_of(definition, cause).map(|mut action| document(&mut action).1.clone())
+        action_of(definition, cause).and_then(|mut action| Ok(document(&mut action)?.1.clone()))
     }
 
     #[test]

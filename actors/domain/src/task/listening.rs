@@ -41,14 +41,18 @@ impl Listening {
     pub fn is_met_by(&self, payload: &Json, published_at: Timestamp) -> bool {
         self.from.is_none_or(|from| published_at >= from)
             && self.until.is_none_or(|until| published_at <= until)
-            && self.filter.iter().all(|(pointer, value)| {
-                let found = payload.at(pointer);
-                let expected_value = Json::parse(value);
-                found
-                    .zip(expected_value.as_ref())
-                    .is_some_and(|(found, expected_value)| found.equals(expected_value))
-            })
+            && has_values(payload, self.filter.iter().map(|(pointer, value)| (&**pointer, &**value)))
     }
+}
+
+/// Whether a document has each JSON text at its pointer.
+pub(crate) fn has_values<'a>(
+    document: &Json,
+    mut expected: impl Iterator<Item = (&'a str, &'a str)>,
+) -> bool {
+    expected.all(|(pointer, value)| {
+        document.at(pointer).zip(Json::parse(value)).is_some_and(|(found, value)| found.equals(&value))
+    })
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod forecast;
 pub mod inputs;
 pub mod listening;
 mod misfire;
+pub mod parameters;
 pub mod plan;
 pub mod retry_on;
 pub mod rules;

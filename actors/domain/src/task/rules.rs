@@ -1,5 +1,6 @@
 //! The part of a definition that decisions read: small, shared by a task and its executions, without secrets.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,12 @@ pub struct Rules {
     /// When an occurrence must have succeeded.
     #[serde(with = "Since::<17>")]
     pub deadline: Option<Box<DeadlineRule>>,
+    /// Whether its definition has parameters.
+    #[serde(with = "Since::<19>")]
+    pub has_parameters: bool,
+    /// The largest share of each pool that one of its steps needs.
+    #[serde(with = "Since::<19>")]
+    pub step_resources: BTreeMap<Arc<str>, u32>,
 }
 
 /// The dependencies of a task.
@@ -109,6 +116,16 @@ pub enum Requirement {
     Process(Arc<str>),
     /// Leasing from this queue.
     Queue(Arc<str>),
+    /// None: the state machine starts the steps.
+    Workflow {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// None: a person decides.
+    Approval {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl Rules {
@@ -129,7 +146,13 @@ impl Rules {
             Action::Process(process) => Requirement::Process(process.program.as_str().into()),
             Action::Queue { queue, .. } => Requirement::Queue(queue.as_str().into()),
             Action::Builtin { .. } => Requirement::Builtin,
+            Action::Workflow { .. } => Requirement::Workflow { since: Since },
         };
+        let mut step_resources = BTreeMap::new();
+        for (pool, share) in definition.action.steps().iter().flat_map(|step| &step.resources) {
+            let largest: &mut u32 = step_resources.entry(pool.as_str().into()).or_default();
+            *largest = (*largest).max(*share);
+        }
         Self {
             timing,
             misfire: definition.misfire,
@@ -151,7 +174,15 @@ impl Rules {
             after: After::of(&definition.trigger).map(Arc::new),
             max_losses: definition.max_losses,
             deadline: DeadlineRule::of(definition).map(Box::new),
+            has_parameters: !definition.parameters.is_empty(),
+            step_resources,
         }
+    }
+
+    /// Whether its action is a workflow.
+    #[must_use]
+    pub fn is_workflow(&self) -> bool {
+        matches!(self.requirement, Requirement::Workflow { .. })
     }
 
     /// How late an instant is at `now`, as the misfire policy counts it.
@@ -165,6 +196,6 @@ impl Rules {
 
     /// The pools that it names.
     pub fn pools(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.claims.iter().flat_map(|claims| claims.resources.keys())
+        self.claims.iter().flat_map(|claims| claims.resources.keys()).chain(self.step_resources.keys())
     }
 }

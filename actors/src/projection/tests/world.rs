@@ -201,6 +201,8 @@ impl World {
             as_of: self.index,
             retry_items: None,
             run: None,
+            binding: None,
+            workflow: None,
         };
         self.client(tenant, Request::RetryExecution(Box::new(reopening)))
     }
@@ -289,6 +291,8 @@ impl World {
             as_of: self.index,
             retry_items: None,
             run: None,
+            binding: None,
+            workflow: None,
         };
         // Most picked executions are still open or belong to another tenant; such a retry is refused.
         let _ = self.client(tenant, Request::RetryExecution(Box::new(reopening)));

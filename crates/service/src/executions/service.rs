@@ -334,5 +334,7 @@ pub(crate) fn reopening(row: &ExecutionRow, as_of: u64) -> Reopening {
         cause: None,
         as_of,
         run: None,
+        binding: row.binding.clone(),
+        workflow: None,
     }
 }

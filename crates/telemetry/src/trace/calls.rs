@@ -96,7 +96,7 @@ impl CallSpan {
                 TraceSpanKind::Within,
                 vec![("process.executable.path", (&*program.program).into())],
             ),
-            Action::Builtin { .. } | Action::Queue { .. } => {
+            Action::Builtin { .. } | Action::Queue { .. } | Action::Workflow { .. } => {
                 ("builtin".into(), TraceSpanKind::Within, Vec::new())
             }
         };

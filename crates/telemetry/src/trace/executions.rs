@@ -78,7 +78,9 @@ impl OpenExecution {
                 (Some(SpanId::of_command(command)), queued_at)
             }
             Occurrence::Backfill { backfill, .. } => (Some(SpanId::of_command(backfill)), queued_at),
-            Occurrence::After { run, .. } => (Some(SpanId::of_execution(run, 0)), queued_at),
+            Occurrence::After { run, .. } | Occurrence::Step { run, .. } => {
+                (Some(SpanId::of_execution(run, 0)), queued_at)
+            }
             Occurrence::Joined { .. } | Occurrence::Monitor { .. } => (None, queued_at),
         };
         Self { trace, span: SpanId::of_execution(execution, attempts), parent, began, attempt: None }

@@ -3,13 +3,15 @@
 //! An execution of a task that belongs to no other task's runs begins a run. The state keeps the outcomes of
 //! a run's steps while any of them is open or undecided. When the end of an execution determines a step, the
 //! step becomes due. The same command starts or skips it, or a later one does if the per-command limit is
-//! reached.
+//! reached. A workflow is a chain whose steps are in one task (`workflows`).
 //!
 //! Does not contain: runs of tasks that have no successors.
 
+mod condition;
 mod graph;
 mod runs;
 mod steps;
+mod workflows;
 
 use std::collections::BTreeMap;
 
@@ -17,12 +19,15 @@ use serde::{Deserialize, Serialize};
 
 pub use graph::Graph;
 pub use runs::{Run, StepOutcome};
+pub(super) use workflows::Workflows;
+pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
 use crate::event::RunEvent;
-use crate::execution::state::{Execution, Occurrence};
+use crate::execution::state::Occurrence;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::Record;
+use crate::task::rules::Rules;
 use crate::task::state::Task;
 use runs::DueStep;
 
@@ -92,14 +97,23 @@ impl Chains {
     }
 
     /// The outcomes that triggered an execution, as JSON text; `None` if they are no longer known.
-    pub(super) fn cause_of(&self, execution: &Execution) -> Option<String> {
-        let run = self.runs.get(&execution.run())?;
-        let ends: Vec<(TaskId, &StepOutcome)> = match execution.occurrence {
-            Occurrence::After { .. } => {
-                let after = execution.rules.after.as_ref()?;
+    pub(super) fn cause_of(
+        &self,
+        task: TaskId,
+        rules: &Rules,
+        execution: ExecutionId,
+        occurrence: Occurrence,
+    ) -> Option<String> {
+        let run = self.runs.get(&occurrence.run_of(execution));
+        let ends: Vec<(TaskId, &StepOutcome)> = match (occurrence, run) {
+            (Occurrence::After { .. }, Some(run)) => {
+                let after = rules.after.as_ref()?;
                 after.tasks.iter().filter_map(|task| Some((*task, run.end_of(*task)?))).collect()
             }
-            Occurrence::Joined { .. } => run.causes().collect(),
+            (Occurrence::Joined { .. }, Some(run)) => run.causes().collect(),
+            (Occurrence::Joined { .. }, None) => {
+                self.due.get(&(occurrence, task))?.causes.iter().map(|(task, end)| (*task, end)).collect()
+            }
             _ => return None,
         };
         Some(tasks_document(ends))

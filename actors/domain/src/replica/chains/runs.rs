@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Chains;
+use super::condition::{Unmet, verdict};
 use crate::event::{EndedStep, RunEvent, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -59,7 +60,7 @@ pub(super) struct DueStep {
     /// Its correlation ID.
     pub(super) correlation_id: Arc<str>,
     /// The outcomes that triggered it, from tasks whose runs it does not belong to.
-    causes: BTreeMap<TaskId, StepOutcome>,
+    pub(super) causes: BTreeMap<TaskId, StepOutcome>,
 }
 
 /// An execution's outcome with the context that its successors need.
@@ -100,23 +101,11 @@ impl Run {
     /// The decision for a step: `None` if undecided, `Some(None)` if it starts, `Some(Some(why))` if it is
     /// skipped.
     fn verdict(&self, after: &After) -> Option<Option<SkipReason>> {
-        let ends = || after.tasks.iter().map(|task| (*task, self.end_of(*task).map(|end| end.status)));
-        let all_ended = ends().all(|(_, status)| status.is_some());
-        match after.condition {
-            AfterCondition::AllSucceeded => {
-                let other = ends().find_map(|(task, status)| {
-                    status
-                        .filter(|status| *status != Status::Succeeded)
-                        .map(|status| SkipReason::Unsuccessful { task, status })
-                });
-                (other.is_some() || all_ended).then_some(other)
-            }
-            AfterCondition::AllDone => all_ended.then_some(None),
-            AfterCondition::AnyFailed if ends().any(|(_, status)| status.is_some_and(Status::is_failure)) => {
-                Some(None)
-            }
-            AfterCondition::AnyFailed => all_ended.then_some(Some(SkipReason::NoneFailed)),
-        }
+        let ends = after.tasks.iter().map(|task| (*task, self.end_of(*task).map(|end| end.status)));
+        Some(verdict(after.condition, ends)?.map(|unmet| match unmet {
+            Unmet::Unsuccessful(task, status) => SkipReason::Unsuccessful { task, status },
+            Unmet::NoneFailed => SkipReason::NoneFailed,
+        }))
     }
 }
 

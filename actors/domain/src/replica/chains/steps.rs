@@ -41,6 +41,7 @@ impl ApplyContext<'_> {
 
     /// Starts or skips the steps that are due, up to the bound.
     pub(in crate::replica) fn follow(&mut self) {
+        self.follow_workflows();
         for _ in 0..STEPS_PER_COMMAND_MAX {
             let Some(((occurrence, task), due)) = self.replica.chains.due.first_key_value() else { return };
             let tenant = due.tenant;
@@ -56,6 +57,10 @@ impl ApplyContext<'_> {
 
     pub(in crate::replica) fn cancel_run(&mut self, id: ExecutionId) -> Result<Accepted, Rejection> {
         let first = self.replica.executions.get(&id).filter(|open| open.tenant == self.tenant);
+        if first.is_some_and(|open| open.rules.is_workflow() && open.run() != id) {
+            // The workflow is itself a step of a chain, which goes on.
+            return self.cancel(id).map(|_| Accepted::Done);
+        }
         let first = first.filter(|open| open.run() == id).cloned();
         let run = self.replica.chains.runs.get(&id).filter(|run| run.tenant == self.tenant);
         let task = match (run, &first) {
@@ -103,6 +108,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::NoSuchTask);
         }
         first.iter().try_for_each(|ended| self.require_enabled_owner(ended.task))?;
+        first.iter().try_for_each(|ended| self.resumed_workflow(ended).map(drop))?;
         self.resume_run(id, Some(recalled), &first);
         Ok(Accepted::Done)
     }

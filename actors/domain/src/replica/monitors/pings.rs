@@ -127,6 +127,7 @@ impl ApplyContext<'_> {
             task_version: task.version,
             next: task.next,
             held: false,
+            binding: None,
         };
         self.record(tenant, event);
         Some(execution)

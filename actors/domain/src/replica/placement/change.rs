@@ -26,7 +26,7 @@ impl ConcurrencyLimit {
                     matches!(&execution.rules.requirement, Requirement::Queue(other) if other == queue);
                 needs.then_some(1)
             }
-            Self::Tenant => Some(1),
+            Self::Tenant => (!execution.rules.is_workflow()).then_some(1),
         }
     }
 }
@@ -120,7 +120,7 @@ impl Queue {
             let Some(share) = gate.share_of(execution) else { continue };
             match execution.stage {
                 Stage::Queued if *gate != ConcurrencyLimit::Tenant => waiting.push(execution),
-                Stage::Running(_) => running.push((execution.id, share)),
+                Stage::Running(_) | Stage::RunningSteps { .. } => running.push((execution.id, share)),
                 _ => {}
             }
         }

@@ -13,7 +13,7 @@ use super::tenant_queue::{TenantQueue, level_of, takes_a_slot};
 use super::worker::{Condition, Workers};
 use crate::codec::Since;
 use crate::command::WorkerCapabilities;
-use crate::execution::state::Execution;
+use crate::execution::state::{Execution, Stage};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::task::rules::Requirement;
 use crate::timestamp::Timestamp;
@@ -34,6 +34,8 @@ pub struct Queue {
     pub(super) attendance_ends: BTreeSet<(Timestamp, TenantId, Arc<str>)>,
     /// External queues with runnable executions, and their level.
     pub(super) runnable: BTreeSet<(TenantId, Arc<str>, u8)>,
+    /// The levels and tenants with a workflow that can start.
+    startable: BTreeSet<(u8, TenantId)>,
     /// Unattended external queues with executions blocked by limits.
     pub(super) blocked: BTreeSet<(TenantId, Arc<str>, u8)>,
     /// Tenants that have exhausted their per-minute rate limit.
@@ -174,6 +176,7 @@ impl Queue {
         let attended = &self.attended;
         tenant_queue.settle(|requirement| match requirement {
             Requirement::Queue(queue) => attended.contains_key(&(tenant, queue.clone())),
+            Requirement::Workflow { .. } => true,
             other => lanes.get(other).is_some_and(|lane| lane.has_worker),
         });
         while let Some(key) = tenant_queue.changed.pop_first() {
@@ -182,6 +185,10 @@ impl Queue {
                 let place = (tenant, queue.clone(), key.0);
                 keep(&mut self.runnable, &place, tenant_queue.is_runnable(&key));
                 keep(&mut self.blocked, &place, unattended && tenant_queue.is_blocked(&key));
+                continue;
+            }
+            if matches!(key.1, Requirement::Workflow { .. }) {
+                keep(&mut self.startable, &(key.0, tenant), tenant_queue.is_runnable(&key));
                 continue;
             }
             let share = tenant_queue.is_runnable(&key).then(|| tenant_queue.share(key.0));
@@ -250,6 +257,13 @@ impl Queue {
             .map(|(_, execution, worker)| (execution, worker))
     }
 
+    /// The next workflow that can start. It needs no worker.
+    pub(in crate::replica) fn next_workflow(&self) -> Option<ExecutionId> {
+        let (level, tenant) = self.startable.first()?;
+        let lane = (*level, Requirement::Workflow { since: Since });
+        self.tenants.get(tenant)?.first_of(&lane).map(|(_, execution)| execution)
+    }
+
     /// Removes a tenant that has no waiting or running executions.
     pub(in crate::replica) fn forget(&mut self, tenant: TenantId) {
         self.tenants.remove(&tenant);
@@ -257,6 +271,7 @@ impl Queue {
         self.attendance_ends.retain(|(_, owner, _)| *owner != tenant);
         self.runnable.retain(|(owner, ..)| *owner != tenant);
         self.blocked.retain(|(owner, ..)| *owner != tenant);
+        self.startable.retain(|(_, owner)| *owner != tenant);
         self.throttled.remove(&tenant);
         self.reported.retain(|(owner, _)| *owner != tenant);
     }
@@ -339,8 +354,8 @@ impl Queue {
         }
         for execution in executions {
             match execution.stage {
-                crate::execution::state::Stage::Queued => queue.push(execution),
-                crate::execution::state::Stage::Running(_) => queue.hold(execution),
+                Stage::Queued => queue.push(execution),
+                Stage::Running(_) | Stage::RunningSteps { .. } => queue.hold(execution),
                 _ => {}
             }
         }

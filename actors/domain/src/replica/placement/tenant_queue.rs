@@ -201,15 +201,18 @@ impl TenantQueue {
     /// Everything that an execution takes up while it runs.
     fn held_by(&self, execution: &Execution) -> Vec<(ConcurrencyLimit, u32)> {
         let mut held = self.demands(execution);
-        if self.limits.contains_key(&ConcurrencyLimit::Tenant) {
+        // A workflow that counted against its tenant could leave no room for its own steps.
+        if self.limits.contains_key(&ConcurrencyLimit::Tenant) && !execution.rules.is_workflow() {
             held.push((ConcurrencyLimit::Tenant, 1));
         }
         held
     }
 
     fn change_running(&mut self, execution: &Execution, by: i32) {
-        count(&mut self.running, &execution.task, by);
-        self.recheck_condition(&AdmissionCondition::Task(execution.task));
+        if !execution.id.is_step() {
+            count(&mut self.running, &execution.task, by);
+            self.recheck_condition(&AdmissionCondition::Task(execution.task));
+        }
         if let Requirement::Queue(queue) = &execution.rules.requirement {
             let before = self.leased.contains_key(queue);
             count(&mut self.leased, queue, by);
@@ -437,9 +440,9 @@ fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i32) {
     }
 }
 
-/// Whether an execution occupies a node's slot while it runs. Executions of external workers do not.
+/// Whether an execution occupies a node's slot while it runs. Workflows and executions of external workers do not.
 pub(super) fn takes_a_slot(execution: &Execution) -> bool {
-    !matches!(execution.rules.requirement, Requirement::Queue(_))
+    !matches!(execution.rules.requirement, Requirement::Queue(_) | Requirement::Workflow { .. })
 }
 
 /// The target of an execution that has a breaker.

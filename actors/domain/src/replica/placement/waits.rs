@@ -30,6 +30,8 @@ pub enum WaitsFor {
     Gate(ConcurrencyLimit),
     /// Its turn, and a free slot.
     Turn,
+    /// A person's approval.
+    Approval,
 }
 
 impl Queue {
@@ -37,9 +39,10 @@ impl Queue {
     #[must_use]
     pub fn waits_for(&self, execution: &Execution) -> Option<WaitsFor> {
         match execution.stage {
+            Stage::Held if execution.id.is_step() => return Some(WaitsFor::Approval),
             Stage::Held => return Some(WaitsFor::Predecessor),
             Stage::Retrying { until } => return Some(WaitsFor::Retry(until)),
-            Stage::Running(_) => return None,
+            Stage::Running(_) | Stage::RunningSteps { .. } => return None,
             Stage::Queued => {}
         }
         let Some(tenant_queue) = self.tenants.get(&execution.tenant) else { return Some(WaitsFor::Turn) };
@@ -58,7 +61,7 @@ impl Queue {
         }
         // External workers come and go without notice.
         let is_external = matches!(requirement, crate::task::rules::Requirement::Queue(_));
-        if !is_external && !self.has_capable_worker(requirement) {
+        if !is_external && !execution.rules.is_workflow() && !self.has_capable_worker(requirement) {
             return Some(WaitsFor::Worker);
         }
         if let Some((_, most)) = side.task.filter(|(task, most)| !tenant_queue.task_admits(*task, *most)) {

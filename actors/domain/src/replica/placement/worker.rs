@@ -59,7 +59,7 @@ impl WorkerCapabilities {
                 Programs::Any => true,
                 Programs::Listed(listed) => listed.contains(program),
             },
-            Requirement::Queue(_) => false,
+            Requirement::Queue(_) | Requirement::Workflow { .. } | Requirement::Approval { .. } => false,
         }
     }
 }

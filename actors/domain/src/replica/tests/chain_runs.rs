@@ -29,6 +29,8 @@ impl World {
                         cause: None,
                         as_of: self.index,
                         run: None,
+                        binding: None,
+                        workflow: None,
                     };
                     steps.insert(*task, RecalledStep { ended, result: None });
                 }

@@ -129,6 +129,8 @@ fn a_manual_retry_restarts_the_execution_timeout() {
         cause: None,
         as_of: u64::MAX,
         run: None,
+        binding: None,
+        workflow: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     world.now += 1_999;

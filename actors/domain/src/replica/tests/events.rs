@@ -224,6 +224,8 @@ fn the_payload_is_kept_only_while_an_execution_is_open() {
         cause: Some(Sealed::in_clear(cause.into())),
         as_of: u64::MAX,
         run: None,
+        binding: None,
+        workflow: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     through_a_snapshot(&mut world);

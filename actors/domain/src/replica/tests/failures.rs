@@ -185,6 +185,8 @@ fn the_next_attempt_gets_the_items_that_failed_last() {
         cause: None,
         as_of: u64::MAX,
         run: None,
+        binding: None,
+        workflow: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     assert_eq!(items(&world, id), text("[2]"), "a manual retry keeps the failed items");

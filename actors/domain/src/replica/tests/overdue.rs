@@ -134,6 +134,8 @@ fn a_manual_retry_or_a_later_run_satisfies_a_failure() {
                 cause: None,
                 as_of: u64::MAX,
                 run: None,
+                binding: None,
+                workflow: None,
             };
             world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
         } else {

@@ -301,6 +301,8 @@ fn a_manual_retry_is_the_next_attempt_of_an_ended_execution() {
         as_of: 100,
         retry_items: None,
         run: None,
+        binding: None,
+        workflow: None,
     };
     let retry = |reopening: &crate::command::Reopening| Request::RetryExecution(Box::new(reopening.clone()));
     world.client(retry(&reopening)).expect("reopened");

@@ -1,0 +1,18 @@
+//! The values that are fixed when an execution is created.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::task::sealed::Sealed;
+
+/// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Binding {
+    /// The values of its task's parameters as a JSON object. A step uses those of its run.
+    pub parameters: Option<Sealed>,
+    /// The name of its step, in a workflow.
+    pub step: Option<Arc<str>>,
+    /// Its item of the step's matrix, as a JSON object.
+    pub matrix: Option<Sealed>,
+}

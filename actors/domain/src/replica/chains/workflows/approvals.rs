@@ -1,0 +1,84 @@
+//! Grants and rejects approvals.
+
+use super::moves::ended_without_worker;
+use crate::codec::Since;
+use crate::event::{Event, GiveUpCause};
+use crate::execution::failure::FailureClass;
+use crate::execution::state::{Execution, Occurrence, Status};
+use crate::limits::APPROVAL_COMMENT_BYTES_MAX;
+use crate::record::Hash;
+use crate::replica::Replica;
+use crate::replica::apply::{ApplyContext, check_limit};
+use crate::response::{Accepted, Rejection};
+use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
+
+impl Replica {
+    /// The approval that an open execution waits for, if it is one.
+    #[must_use]
+    pub fn approval_of(&self, execution: &Execution) -> Option<&Approval> {
+        let Occurrence::Step { run, step, .. } = execution.occurrence else { return None };
+        self.workflow_run(run)?.plan.steps.get(usize::from(step))?.step.approval()
+    }
+
+    /// What a decision on an open approval covers, given the digest of the artifacts.
+    #[must_use]
+    pub fn approval_subject(&self, execution: &Execution, artifacts: Hash) -> Option<ApprovalSubject> {
+        let whole = self.executions.get(&execution.run())?;
+        let parameters = Hash::of(whole.parameters().unwrap_or("{}").as_bytes());
+        Some(ApprovalSubject { definition: whole.definition.digest(), parameters, artifacts })
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(in crate::replica) fn decide_approval(
+        &mut self,
+        decision: &ApprovalDecision,
+    ) -> Result<Accepted, Rejection> {
+        let ApprovalDecision { execution, is_granted, comment, artifacts } = decision.clone();
+        check_limit(
+            "bytes of a comment",
+            comment.as_deref().map_or(0, str::len),
+            APPROVAL_COMMENT_BYTES_MAX,
+        )?;
+        let not_waiting = Rejection::Workflow(WorkflowRejection::NoApproval, Since);
+        let open = self.replica.executions.get(&execution).filter(|open| open.tenant == self.tenant);
+        let open = open.ok_or(not_waiting.clone())?;
+        let run = self.replica.workflow_run(open.run()).filter(|run| run.stopped.is_none());
+        let subject = self.replica.approval_subject(open, artifacts);
+        // The timer of an expired approval may not have been proposed yet.
+        let has_expired = open.waits().any(|(until, _)| until <= self.at);
+        let (Some(run), Some(approval), Some(subject), false) =
+            (run, self.replica.approval_of(open), subject, has_expired)
+        else {
+            return Err(not_waiting);
+        };
+        let approver = self.owner();
+        if is_granted && approval.not_requester && run.requesters.contains(&approver) {
+            return Err(Rejection::Workflow(WorkflowRejection::OwnRequest, Since));
+        }
+        let task = open.task;
+        let name = open.binding.as_ref().and_then(|binding| binding.step.clone()).unwrap_or_default();
+        let subject = Box::new(subject);
+        let decided = WorkflowEvent::ApprovalDecided {
+            task,
+            run: open.run(),
+            execution,
+            name,
+            is_granted,
+            comment,
+            subject,
+        };
+        let (end, status) = if is_granted {
+            let ended = ended_without_worker(open.fired_at, self.at, None);
+            (Event::TaskCompleted { task, execution, ended, result: None }, Status::Succeeded)
+        } else {
+            let failure = (FailureClass::Other, format!("rejected by {approver}"));
+            let ended = ended_without_worker(open.fired_at, self.at, Some(failure));
+            let cause = GiveUpCause::Rejected { since: Since };
+            (Event::TaskFailed { task, execution, ended, result: None, cause }, Status::Failed)
+        };
+        self.record(self.tenant, Event::Workflow(decided, Since));
+        self.record(self.tenant, end);
+        Ok(Accepted::Execution { execution, status })
+    }
+}

@@ -1,0 +1,249 @@
+//! Decides the events of a run's next move: start, skip or cancel a step, or end the run.
+
+use std::sync::Arc;
+
+use super::run::{Move, WorkflowRun};
+use crate::codec::Since;
+use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
+use crate::execution::binding::Binding;
+use crate::execution::decide as execution_rules;
+use crate::execution::failure::FailureClass;
+use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::identifier::ExecutionId;
+use crate::json::Json;
+use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
+use crate::planted::{self, Bug};
+use crate::replica::Replica;
+use crate::replica::apply::ApplyContext;
+use crate::replica::chains::condition::{Unmet, verdict};
+use crate::task::listening::has_values;
+use crate::task::sealed::Sealed;
+use crate::task::trigger::AfterCondition;
+use crate::timestamp::Timestamp;
+use crate::workflow::{Matrix, When, WorkflowEvent};
+
+impl ApplyContext<'_> {
+    /// Starts the workflows whose resources are free, up to the bound.
+    pub(in crate::replica) fn start_workflows(&mut self) {
+        for _ in 0..GRANTS_PER_COMMAND_MAX {
+            let Some(execution) = self.replica.queue.next_workflow() else { return };
+            if self.cancel_if_owner_disabled(execution) {
+                continue;
+            }
+            let Some(open) = self.replica.executions.get(&execution) else { return };
+            let attempt = open.attempts.saturating_add(1);
+            let holder = Holder::Cluster { since: Since };
+            self.record(open.tenant, Event::TaskStarted { task: open.task, execution, attempt, holder });
+        }
+    }
+
+    /// Makes the moves that are due, up to the bound.
+    pub(in crate::replica) fn follow_workflows(&mut self) {
+        for _ in 0..STEPS_PER_COMMAND_MAX {
+            let Some(id) = self.replica.workflows.due.first() else { return };
+            let Some(whole) = self.replica.executions.get(id).cloned() else { return };
+            let Some(run) = self.replica.workflow_run(whole.id) else { return };
+            let Some(next) = run.next_move() else { return };
+            for event in (Decider { replica: self.replica, whole: &whole, run, now: self.at }).events(next) {
+                if matches!(event, Event::TaskCompleted { .. }) {
+                    self.record_passed_deadlines(whole.tenant, whole.task);
+                }
+                self.record(whole.tenant, event);
+            }
+            self.continue_after(&whole);
+        }
+    }
+}
+
+/// A run together with its own execution, `whole`.
+struct Decider<'a> {
+    replica: &'a Replica,
+    whole: &'a Execution,
+    run: &'a WorkflowRun,
+    now: Timestamp,
+}
+
+impl Decider<'_> {
+    fn events(&self, next: Move) -> Vec<Event> {
+        match next {
+            Move::Stop(step) => {
+                // Only the run has timed out; its steps are cancelled.
+                let cause = self.run.stopped.filter(|cause| *cause != CancelCause::OutOfTime);
+                let cause = cause.unwrap_or(CancelCause::RunTimedOut { since: Since });
+                let open = self.replica.executions.get(&step);
+                open.and_then(|open| execution_rules::stop(open, cause)).into_iter().collect()
+            }
+            Move::Decide(step) => self.decide(step),
+            Move::StartItem(step, item) => vec![self.scheduled(step, Some(item), false)],
+            Move::Finish => vec![self.finished()],
+        }
+    }
+
+    fn decide(&self, step: usize) -> Vec<Event> {
+        let planned = &self.run.plan.steps[step];
+        let reads_values = !planned.step.condition.is_empty() || !planned.step.matrix.is_empty();
+        let values = if reads_values {
+            self.replica.decision_values(self.whole, self.run, planned)
+        } else {
+            Json::null()
+        };
+        if let Some(reason) = self.reason_to_skip(step, &values) {
+            return vec![self.skipped(step, reason)];
+        }
+        let (task, run, name) = (self.whole.task, self.whole.id, planned.name.clone());
+        let execution = self.identify(step, None).0;
+        if planned.step.approval().is_some() {
+            let requested = WorkflowEvent::ApprovalRequested { task, run, execution, name };
+            return vec![self.scheduled(step, None, true), Event::Workflow(requested, Since)];
+        }
+        if planned.step.matrix.is_empty() {
+            return vec![self.scheduled(step, None, false)];
+        }
+        match Matrix::of(&planned.step.matrix, &values) {
+            Ok(matrix) => {
+                let (step, matrix) = (position(step), Arc::new(matrix));
+                vec![Event::Workflow(WorkflowEvent::MatrixExpanded { task, run, step, name, matrix }, Since)]
+            }
+            Err(error) => {
+                let ended =
+                    ended_without_worker(self.now, self.now, Some((FailureClass::Inputs, error.to_string())));
+                let failed = Event::TaskFailed {
+                    task,
+                    execution,
+                    ended,
+                    result: None,
+                    cause: GiveUpCause::NotRetried,
+                };
+                vec![self.scheduled(step, None, true), failed]
+            }
+        }
+    }
+
+    fn reason_to_skip(&self, step: usize, values: &Json) -> Option<SkipReason> {
+        let (plan, since) = (&self.run.plan, Since);
+        let planned = &plan.steps[step];
+        let status = |step: usize| self.run.steps[step].status;
+        if self.run.stops(planned) {
+            return Some(SkipReason::RunStopped { since });
+        }
+        let is_ungranted = |ancestor: &&usize| {
+            plan.steps[**ancestor].step.approval().is_some() && status(**ancestor) != Some(Status::Succeeded)
+        };
+        if let Some(approval) = planned.ancestors.iter().find(is_ungranted)
+            && !planted::has(Bug::BypassedApproval)
+        {
+            return Some(SkipReason::NotApproved { step: plan.steps[*approval].name.clone(), since });
+        }
+        if self.run.forced == Some(position(step)) {
+            return None;
+        }
+        let condition = match planned.step.when {
+            When::Succeeded => AfterCondition::AllSucceeded,
+            When::Failed => AfterCondition::AnyFailed,
+            When::Always => AfterCondition::AllDone,
+        };
+        match verdict(condition, planned.needs.iter().map(|need| (*need, status(*need)))).flatten() {
+            Some(Unmet::Unsuccessful(need, status)) => {
+                Some(SkipReason::NeedUnsuccessful { step: plan.steps[need].name.clone(), status, since })
+            }
+            Some(Unmet::NoneFailed) => Some(SkipReason::NoneFailed),
+            None => {
+                let expected = planned.step.condition.iter().map(|(pointer, value)| (&**pointer, &**value));
+                (!has_values(values, expected)).then_some(SkipReason::ValuesDiffer { since })
+            }
+        }
+    }
+
+    fn identify(&self, step: usize, item: Option<u32>) -> (ExecutionId, Occurrence) {
+        let (run, round) = (self.whole.id, self.run.round);
+        let occurrence = Occurrence::Step { run, round, step: position(step), item, since: Since };
+        (ExecutionId::of(self.whole.task, occurrence, self.whole.scheduled_at), occurrence)
+    }
+
+    fn binding(&self, step: usize, item: Option<u32>) -> Arc<Binding> {
+        let matrix = self.run.steps[step].matrix.as_ref().zip(item);
+        let matrix = matrix.map(|(matrix, item)| Sealed::in_clear(matrix.item(item).into_bytes()));
+        Arc::new(Binding { parameters: None, step: Some(self.run.plan.steps[step].name.clone()), matrix })
+    }
+
+    /// The task's next occurrence, which a step leaves unchanged.
+    fn next(&self) -> Option<Timestamp> {
+        self.replica.task(self.whole.tenant, self.whole.task)?.next
+    }
+
+    fn scheduled(&self, step: usize, item: Option<u32>, held: bool) -> Event {
+        let (execution, occurrence) = self.identify(step, item);
+        Event::TaskScheduled {
+            slot: self.whole.slot,
+            task: self.whole.task,
+            execution,
+            occurrence,
+            scheduled_at: self.whole.scheduled_at,
+            task_version: self.whole.task_version,
+            next: self.next(),
+            held,
+            binding: Some(self.binding(step, item)),
+        }
+    }
+
+    fn skipped(&self, step: usize, reason: SkipReason) -> Event {
+        let (execution, occurrence) = self.identify(step, None);
+        Event::TaskSkipped {
+            slot: self.whole.slot,
+            task: self.whole.task,
+            execution,
+            occurrence,
+            scheduled_at: self.whole.scheduled_at,
+            task_version: self.whole.task_version,
+            next: self.next(),
+            reason,
+            binding: Some(self.binding(step, None)),
+        }
+    }
+
+    fn finished(&self) -> Event {
+        let (task, execution) = (self.whole.task, self.whole.id);
+        let named = |is: fn(Status) -> bool| -> Vec<String> {
+            let steps = self.run.steps.iter().zip(&self.run.plan.steps);
+            let found = steps.filter(|(state, _)| state.status.is_some_and(is));
+            found.map(|(_, planned)| format!("`{}`", planned.name)).collect()
+        };
+        let ended = |failure| ended_without_worker(self.whole.queued_at, self.now, failure);
+        if let Some(cause) = self.whole.cancelling {
+            let failure = (FailureClass::TimedOut, "the run timed out".to_owned());
+            let failure = (cause == CancelCause::OutOfTime).then_some(failure);
+            return execution_rules::stopped(self.whole, cause, Some(ended(failure)));
+        }
+        let failed = named(Status::is_failure);
+        if let Some(first) = failed.first() {
+            let error = match failed.len() {
+                1 => format!("step {first} failed"),
+                count => format!("step {first} and {} more failed", count - 1),
+            };
+            let ended = ended(Some((FailureClass::Other, error)));
+            let cause = GiveUpCause::StepFailed { since: Since };
+            return Event::TaskFailed { task, execution, ended, result: None, cause };
+        }
+        if named(|status| status == Status::Cancelled).is_empty() {
+            Event::TaskCompleted { task, execution, ended: ended(None), result: None }
+        } else {
+            let cause = CancelCause::StepCancelled { since: Since };
+            Event::TaskCancelled { task, execution, cause, ended: Some(ended(None)) }
+        }
+    }
+}
+
+/// The end of an execution that no worker ran, and that therefore has no fencing token.
+pub(super) fn ended_without_worker(
+    started_at: Timestamp,
+    finished_at: Timestamp,
+    failure: Option<(FailureClass, String)>,
+) -> AttemptEnded {
+    let (failure, error) = failure.map(|(class, error)| (class, error.into())).unzip();
+    AttemptEnded { token: 0, started_at, finished_at, failure, error, failed_items: None, usage: None }
+}
+
+/// A step's position as it is stored. A definition is too short to have more steps.
+pub(super) fn position(step: usize) -> u16 {
+    u16::try_from(step).unwrap_or(u16::MAX)
+}

@@ -1,0 +1,76 @@
+//! Decides what a retried run keeps, and what it repeats.
+
+use std::collections::BTreeSet;
+
+use crate::codec::Since;
+use crate::command::Reopening;
+use crate::execution::state::Status;
+use crate::replica::apply::ApplyContext;
+use crate::response::Rejection;
+use crate::task::sealed::Sealed;
+use crate::workflow::{KeptStep, Plan, RecalledWorkflow, WorkflowEvent, WorkflowRejection};
+
+impl ApplyContext<'_> {
+    /// The event that resumes an execution's workflow, if it ran as one.
+    ///
+    /// # Errors
+    /// [`Rejection::Outdated`] if the task has changed since the proposer omitted its definition.
+    pub(in crate::replica) fn resumed_workflow(
+        &self,
+        reopening: &Reopening,
+    ) -> Result<Option<WorkflowEvent>, Rejection> {
+        if reopening.execution.is_step() {
+            return Err(Rejection::Workflow(WorkflowRejection::StepRetry, Since));
+        }
+        let Some(recalled) = &reopening.workflow else { return Ok(None) };
+        let task = self.own_task(reopening.task)?;
+        let current = Some(&task.definition).filter(|_| task.version == recalled.version);
+        let definition: &Sealed = current.or(recalled.definition.as_ref()).ok_or(Rejection::Outdated)?;
+        let plan = Plan::of_sealed(definition);
+        if plan.steps.is_empty()
+            || recalled.from.is_some_and(|from| usize::from(from.step) >= plan.steps.len())
+        {
+            return Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since));
+        }
+        let requesters: BTreeSet<_> = recalled.requesters.iter().cloned().chain([self.owner()]).collect();
+        Ok(Some(WorkflowEvent::WorkflowResumed {
+            task: task.id,
+            run: reopening.execution,
+            version: recalled.version,
+            definition: definition.clone(),
+            kept: kept_steps(&plan, recalled),
+            from: recalled.from,
+            requesters: requesters.into_iter().collect(),
+        }))
+    }
+}
+
+/// Everything that follows a repeated step is decided again, including approvals and clean-ups. A matrix that is
+/// repeated because of its own failure keeps the items that succeeded.
+fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
+    let mut repeated = BTreeSet::new();
+    let mut kept = Vec::new();
+    for (position, planned) in plan.steps.iter().enumerate() {
+        let before = recalled.steps.iter().find(|step| usize::from(step.step) == position);
+        let is_chosen = recalled.from.is_some_and(|from| usize::from(from.step) == position);
+        let starts_over = is_chosen || planned.needs.iter().any(|need| repeated.contains(need));
+        let Some(before) =
+            before.filter(|before| !starts_over && before.status.is_some_and(Status::is_final))
+        else {
+            repeated.insert(position);
+            continue;
+        };
+        if recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped)) {
+            kept.push(KeptStep { succeeded: Vec::new(), ..before.clone() });
+            continue;
+        }
+        repeated.insert(position);
+        let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
+        if !succeeded.is_empty() {
+            let results =
+                before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
+            kept.push(KeptStep { status: None, results, ..before.clone() });
+        }
+    }
+    kept
+}

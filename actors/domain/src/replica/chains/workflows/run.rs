@@ -1,0 +1,252 @@
+//! The state of one run of a workflow, and what it does next.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::execution::state::{CancelCause, Status};
+use crate::identifier::{ExecutionId, TenantId};
+use crate::limits::{MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
+use crate::planted::{self, Bug};
+use crate::task::sealed::Sealed;
+use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, When};
+
+/// An open run of a workflow.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct WorkflowRun {
+    pub(super) tenant: TenantId,
+    pub(in crate::replica) version: u32,
+    #[serde(serialize_with = "Sealed::serialize_definition")]
+    pub(in crate::replica) definition: Sealed,
+    /// The attempt of its execution; 0 while a retried run waits for its resources.
+    pub(super) round: u32,
+    /// Who started it or retried it.
+    pub(super) requesters: Vec<Arc<str>>,
+    /// The step that runs regardless of its conditions.
+    pub(super) forced: Option<u16>,
+    /// Why it is being stopped.
+    pub(super) stopped: Option<CancelCause>,
+    /// Open steps that have yet to be cancelled.
+    to_stop: BTreeSet<ExecutionId>,
+    pub(super) steps: Vec<StepState>,
+    /// Derived from the definition.
+    #[serde(skip)]
+    pub(super) plan: Arc<Plan>,
+}
+
+/// The progress of one step.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct StepState {
+    is_decided: bool,
+    /// How it ended.
+    pub(super) status: Option<Status>,
+    open: BTreeSet<ExecutionId>,
+    /// Its matrix, while items remain.
+    pub(super) matrix: Option<Arc<Matrix>>,
+    /// The number of items of its matrix.
+    pub(super) items: Option<u32>,
+    next_item: u32,
+    /// Items that succeeded before the run was retried.
+    kept_items: BTreeSet<u32>,
+    /// The status that its items give it so far, unless all succeeded.
+    unsuccessful: Option<Status>,
+    /// Its results by item, if a later step reads them. Empty once they are too long.
+    pub(super) results: BTreeMap<u32, Sealed>,
+    pub(super) result_bytes: u64,
+}
+
+/// What a run does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Move {
+    /// Cancels an open step.
+    Stop(ExecutionId),
+    /// Starts or skips a step whose needs have ended.
+    Decide(usize),
+    /// Starts an item of a step's matrix.
+    StartItem(usize, u32),
+    /// Ends the run.
+    Finish,
+}
+
+impl WorkflowRun {
+    pub(super) fn new(tenant: TenantId, version: u32, definition: Sealed, requesters: Vec<Arc<str>>) -> Self {
+        let plan = Arc::new(Plan::of_sealed(&definition));
+        Self {
+            tenant,
+            version,
+            definition,
+            round: 0,
+            requesters,
+            forced: None,
+            stopped: None,
+            to_stop: BTreeSet::new(),
+            steps: vec![StepState::default(); plan.steps.len()],
+            plan,
+        }
+    }
+
+    /// Rebuilds what a snapshot omits.
+    pub(super) fn replan(&mut self) {
+        self.plan = Arc::new(Plan::of_sealed(&self.definition));
+        self.steps.resize(self.plan.steps.len(), StepState::default());
+    }
+
+    /// The workflow as it was when the run started.
+    #[must_use]
+    pub fn plan(&self) -> &Arc<Plan> {
+        &self.plan
+    }
+
+    /// The definition with which it started.
+    #[must_use]
+    pub fn definition(&self) -> &Sealed {
+        &self.definition
+    }
+
+    /// Who started it or retried it.
+    #[must_use]
+    pub fn requesters(&self) -> &[Arc<str>] {
+        &self.requesters
+    }
+
+    /// The open executions of its steps.
+    pub fn open_steps(&self) -> impl Iterator<Item = ExecutionId> {
+        self.steps.iter().flat_map(|step| &step.open).copied()
+    }
+
+    pub(super) fn next_move(&self) -> Option<Move> {
+        if self.round == 0 {
+            return None;
+        }
+        if let Some(execution) = self.to_stop.first() {
+            return Some(Move::Stop(*execution));
+        }
+        let has_ended = |step: &usize| self.steps[*step].status.is_some();
+        for (position, (state, planned)) in self.steps.iter().zip(&self.plan.steps).enumerate() {
+            let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
+            if !state.is_decided && (planned.needs.iter().all(has_ended) || is_early) {
+                return Some(Move::Decide(position));
+            }
+            let parallel = planned.step.max_parallel.unwrap_or(u32::MAX).clamp(1, MATRIX_PARALLEL_MAX);
+            if self.has_items_to_start(state, planned) && state.open.len() < parallel as usize {
+                return Some(Move::StartItem(position, state.next_item));
+            }
+        }
+        self.steps.iter().all(|step| step.status.is_some()).then_some(Move::Finish)
+    }
+
+    fn has_items_to_start(&self, state: &StepState, planned: &PlannedStep) -> bool {
+        state.matrix.is_some() && Some(state.next_item) < state.items && !self.stops(planned)
+    }
+
+    /// Whether the run's cancellation applies to a step. Nothing runs for a deleted task, and nobody is asked to
+    /// approve a stopped run.
+    pub(super) fn stops(&self, planned: &PlannedStep) -> bool {
+        let cleans_up = planned.step.when == When::Always
+            && planned.step.approval().is_none()
+            && !planted::has(Bug::SkippedCleanUp);
+        self.stopped.is_some_and(|cause| cause == CancelCause::TaskDeleted || !cleans_up)
+    }
+
+    pub(super) fn stop(&mut self, cause: CancelCause, is_stopping: impl Fn(&ExecutionId) -> bool) {
+        self.stopped = Some(cause);
+        let stopped = self.steps.iter().zip(&self.plan.steps).filter(|(_, planned)| self.stops(planned));
+        let open = stopped.flat_map(|(state, _)| &state.open);
+        self.to_stop = open.filter(|id| !is_stopping(id)).copied().collect();
+    }
+
+    pub(super) fn step_is_stopping(&mut self, execution: ExecutionId) {
+        self.to_stop.remove(&execution);
+    }
+
+    pub(super) fn expanded(&mut self, step: usize, matrix: &Arc<Matrix>) {
+        let Some(state) = self.steps.get_mut(step) else { return };
+        state.is_decided = true;
+        state.items = Some(matrix.items());
+        state.matrix = Some(matrix.clone());
+        state.continue_from(0);
+    }
+
+    pub(super) fn began(&mut self, step: usize, item: Option<u32>, execution: ExecutionId) {
+        let Some(state) = self.steps.get_mut(step) else { return };
+        state.is_decided = true;
+        state.open.insert(execution);
+        item.into_iter().for_each(|item| state.continue_from(item + 1));
+    }
+
+    pub(super) fn ended(
+        &mut self,
+        step: usize,
+        item: Option<u32>,
+        execution: ExecutionId,
+        status: Status,
+        result: Option<&Sealed>,
+    ) {
+        self.to_stop.remove(&execution);
+        let Some((state, planned)) = self.steps.get_mut(step).zip(self.plan.steps.get(step)) else { return };
+        state.is_decided = true;
+        state.open.remove(&execution);
+        if let Some(result) = result.filter(|_| planned.is_read) {
+            state.add_result(item.unwrap_or(0), result);
+        }
+        match item {
+            None => state.status = Some(status),
+            Some(_) if status.is_failure() && !planted::has(Bug::ForgottenItemFailure) => {
+                state.unsuccessful = Some(Status::Failed);
+            }
+            Some(_) if status == Status::Cancelled => drop(state.unsuccessful.get_or_insert(status)),
+            Some(_) => {}
+        }
+    }
+
+    /// Ends the matrix steps that have no open item and start no further one.
+    pub(super) fn end_matrices(&mut self) {
+        for position in 0..self.steps.len() {
+            let state = &self.steps[position];
+            let is_idle = state.matrix.is_some() && state.open.is_empty();
+            if is_idle && !self.has_items_to_start(state, &self.plan.steps[position]) {
+                let state = &mut self.steps[position];
+                let is_cut_short = Some(state.next_item) < state.items;
+                let otherwise = if is_cut_short { Status::Cancelled } else { Status::Succeeded };
+                state.status = Some(state.unsuccessful.unwrap_or(otherwise));
+                state.matrix = None;
+                state.kept_items.clear();
+            }
+        }
+    }
+
+    /// Takes over what the run had achieved before it was retried.
+    pub(super) fn keep(&mut self, kept: &[KeptStep], from: Option<RetryFrom>) {
+        self.forced = from.filter(|from| from.is_forced).map(|from| from.step);
+        for step in kept {
+            let Some(state) = self.steps.get_mut(usize::from(step.step)) else { continue };
+            state.is_decided = step.status.is_some();
+            state.status = step.status;
+            state.items = step.items.filter(|_| state.is_decided);
+            if !planted::has(Bug::RepeatedItem) {
+                state.kept_items = step.succeeded.iter().copied().collect();
+            }
+            step.results.iter().for_each(|(item, result)| state.add_result(*item, result));
+        }
+    }
+}
+
+impl StepState {
+    fn continue_from(&mut self, item: u32) {
+        self.next_item = (item..u32::MAX).find(|item| !self.kept_items.contains(item)).unwrap_or(item);
+    }
+
+    fn add_result(&mut self, item: u32, result: &Sealed) {
+        self.result_bytes += result.open().map_or(0, |bytes| bytes.len() as u64);
+        if self.has_too_long_results() {
+            self.results.clear();
+        } else {
+            self.results.insert(item, result.clone());
+        }
+    }
+
+    pub(super) fn has_too_long_results(&self) -> bool {
+        self.result_bytes > STEP_RESULTS_BYTES_MAX as u64
+    }
+}

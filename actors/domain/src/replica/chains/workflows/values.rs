@@ -1,0 +1,101 @@
+//! The values that conditions, matrices and the templates of actions refer to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::run::{StepState, WorkflowRun};
+use crate::execution::state::{Execution, Occurrence};
+use crate::json::{Json, quoted};
+use crate::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use crate::replica::Replica;
+use crate::task::parameters::Parameter;
+use crate::task::sealed::Sealed;
+use crate::workflow::PlannedStep;
+
+/// The values that an attempt's action may refer to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AttemptValues {
+    /// JSON text of `{"parameters": {…}, "matrix": {…}, "steps": {NAME: {"status": …, "result": …}}}`.
+    ///
+    /// Only steps that the action refers to are present. The result of a matrix is the list of its items' results,
+    /// and is absent if they are too long.
+    pub document: String,
+    /// The parameters that the values must satisfy.
+    pub parameters: BTreeMap<String, Parameter>,
+}
+
+impl Replica {
+    /// The values of an open execution; `None` unless it has parameters or is a step.
+    #[must_use]
+    pub fn values_of(&self, execution: &Execution) -> Option<AttemptValues> {
+        let Some((whole, run, planned)) = self.step_of(execution) else {
+            let definition =
+                execution.rules.has_parameters.then(|| execution.definition.open_definition())?;
+            let document = format!(r#"{{"parameters":{}}}"#, execution.parameters().unwrap_or("{}"));
+            return Some(AttemptValues { document, parameters: definition.ok()?.parameters });
+        };
+        let matrix = execution.binding.as_ref().and_then(|binding| binding.matrix.as_ref()?.text());
+        let document = format!(
+            r#"{{"parameters":{},"matrix":{},"steps":{}}}"#,
+            whole.parameters().unwrap_or("{}"),
+            matrix.unwrap_or("{}"),
+            run.steps_document(&planned.action_reads),
+        );
+        Some(AttemptValues { document, parameters: run.plan.parameters.clone() })
+    }
+
+    /// Bytes of the result that an attempt of an open execution may return.
+    #[must_use]
+    pub fn result_bytes_max(&self, execution: &Execution) -> usize {
+        let feeds_matrix = self.step_of(execution).is_some_and(|(.., planned)| planned.feeds_matrix);
+        if feeds_matrix { STEP_RESULTS_BYTES_MAX } else { RESULT_BYTES_MAX }
+    }
+
+    /// For an open step: the execution of its run, the run, and the step's part of the plan.
+    #[must_use]
+    pub fn step_of(&self, execution: &Execution) -> Option<(&Execution, &WorkflowRun, &PlannedStep)> {
+        let Occurrence::Step { run: id, step, .. } = execution.occurrence else { return None };
+        let run = self.workflow_run(id)?;
+        Some((self.executions.get(&id)?, run, run.plan.steps.get(usize::from(step))?))
+    }
+
+    /// The document into which a step's `if` and `matrix` point: the run's cause, with `parameters` and `steps`.
+    pub(super) fn decision_values(
+        &self,
+        whole: &Execution,
+        run: &WorkflowRun,
+        planned: &PlannedStep,
+    ) -> Json {
+        let mut fields = match self.cause_of(whole).as_deref().and_then(Json::parse) {
+            Some(Json::Object(fields)) => fields,
+            _ => BTreeMap::new(),
+        };
+        let steps = run.steps_document(&planned.decision_reads);
+        for (name, text) in [("parameters", whole.parameters().unwrap_or("{}")), ("steps", &steps)] {
+            fields.extend(Json::parse(text).map(|value| (name.to_owned(), value)));
+        }
+        Json::Object(fields)
+    }
+}
+
+impl WorkflowRun {
+    fn steps_document(&self, steps: &BTreeSet<usize>) -> String {
+        let entry = |step: &usize| {
+            let state = &self.steps[*step];
+            let result = state.result().map(|result| format!(r#","result":{result}"#)).unwrap_or_default();
+            let name = quoted(&self.plan.steps[*step].name);
+            Some(format!(r#"{name}:{{"status":"{}"{result}}}"#, state.status?.name()))
+        };
+        format!("{{{}}}", steps.iter().filter_map(entry).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl StepState {
+    fn result(&self) -> Option<String> {
+        let of_item = |item: u32| self.results.get(&item).and_then(Sealed::text).unwrap_or("null");
+        match self.items {
+            _ if self.has_too_long_results() => None,
+            Some(items) => Some(format!("[{}]", (0..items).map(of_item).collect::<Vec<_>>().join(","))),
+            None => Some(of_item(0).to_owned()),
+        }
+    }
+}

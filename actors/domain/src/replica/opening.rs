@@ -1,0 +1,115 @@
+//! Opens the execution that a record creates or reopens.
+
+use std::sync::Arc;
+
+use super::Replica;
+use super::evolve::not_handled;
+use crate::event::Event;
+use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::identifier::{ExecutionId, TaskId};
+use crate::record::Record;
+use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
+
+/// The format version from which executions record who requested them.
+const REQUESTERS_SINCE: u8 = 13;
+
+/// The definition that an execution runs.
+struct Source {
+    task: TaskId,
+    version: u32,
+    rules: Arc<Rules>,
+    definition: Sealed,
+}
+
+impl Replica {
+    pub(super) fn open(&mut self, record: &Record) {
+        let (Event::TaskScheduled { slot, execution: id, occurrence, scheduled_at, binding, .. }
+        | Event::TaskReopened { slot, execution: id, occurrence, scheduled_at, binding, .. }) = &record.event
+        else {
+            return not_handled(&record.event);
+        };
+        let (slot, id, occurrence, header) = (*slot, *id, *occurrence, &record.header);
+        self.turns += 1;
+        let whole = if id.is_step() { self.executions.get(&occurrence.run_of(id)).cloned() } else { None };
+        let source = match &whole {
+            Some(whole) => self.source_of_step(whole, occurrence),
+            None => self.open_in_task(slot, id),
+        };
+        let Some(Source { task, version, rules, definition }) = source else { return };
+        let actor =
+            Some(header.actor.clone()).filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
+        let mut execution = Execution {
+            id,
+            task,
+            slot,
+            tenant: header.tenant,
+            task_version: version,
+            occurrence,
+            scheduled_at: *scheduled_at,
+            fired_at: header.at,
+            queued_at: header.at,
+            log_index: header.log_index,
+            correlation_id: header.correlation_id.clone(),
+            priority: whole.as_ref().map_or(rules.priority, |whole| whole.priority),
+            rules,
+            definition,
+            turn: self.turns,
+            stage: Stage::Queued,
+            attempts: 0,
+            failures: 0,
+            losses: 0,
+            cancelling: None,
+            retry_items: None,
+            cause: None,
+            requested_by: whole.as_ref().map_or(actor, |whole| whole.requested_by.clone()),
+            binding: binding.clone(),
+        };
+        match &record.event {
+            Event::TaskScheduled { held: true, .. } => execution.stage = Stage::Held,
+            Event::TaskReopened { attempts, retry_items, cause, .. } => {
+                execution.attempts = *attempts;
+                execution.retry_items = retry_items.clone();
+                execution.cause = cause.clone();
+            }
+            _ => {}
+        }
+        if execution.stage == Stage::Queued {
+            self.queue.push(&execution);
+        }
+        if whole.is_none() {
+            self.backfill_execution_opened(occurrence);
+            self.chains.began(&execution);
+            self.publications.began(occurrence);
+        }
+        self.quotas.change(execution.tenant, |used| used.open_executions += 1);
+        self.executions.insert(id, Arc::new(execution));
+    }
+
+    fn source_of_step(&self, whole: &Execution, occurrence: Occurrence) -> Option<Source> {
+        let Occurrence::Step { step, .. } = occurrence else { return None };
+        let planned = self.workflow_run(whole.id)?.plan().steps.get(usize::from(step))?;
+        let (rules, definition) = (planned.rules.clone(), planned.definition.clone());
+        Some(Source { task: whole.task, version: whole.task_version, rules, definition })
+    }
+
+    /// Lists an execution among its task's open ones. A resumed workflow keeps the definition that it had.
+    fn open_in_task(&mut self, slot: u32, id: ExecutionId) -> Option<Source> {
+        let resumed = self.workflow_run(id).and_then(|run| {
+            Some((run.version, Rules::of(&run.definition.open_definition().ok()?), run.definition.clone()))
+        });
+        let task = self.tasks.get_mut(slot)?;
+        task.activity.change(|activity| {
+            if activity.open.is_empty() {
+                // Most tasks have one at a time.
+                activity.open.reserve_exact(1);
+            }
+            activity.open.push(id);
+        });
+        let (version, rules, definition) = match resumed {
+            Some((version, rules, definition)) => (version, Arc::new(rules), definition),
+            None => (task.version, task.rules.clone(), task.definition.clone()),
+        };
+        Some(Source { task: task.id, version, rules, definition })
+    }
+}

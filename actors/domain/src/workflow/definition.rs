@@ -1,0 +1,122 @@
+//! The steps of a workflow, as the client defined them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::task::action::Action;
+use crate::task::definition::Retry;
+use crate::task::retry_on::RetryOn;
+use crate::timestamp::Span;
+use crate::words::words;
+
+/// One step of a workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// Its name, which is unique in the workflow.
+    pub name: String,
+    /// What it does.
+    pub work: StepWork,
+    /// The steps that must end first. All of them precede it in the workflow's list.
+    pub needs: Vec<String>,
+    /// Which outcomes of those steps make it run.
+    pub when: When,
+    /// JSON Pointers into the run's values, and the JSON text that each must equal.
+    pub condition: BTreeMap<String, String>,
+    /// It runs once for each combination of the values of these axes.
+    pub matrix: BTreeMap<String, Axis>,
+    /// How many items of its matrix may be open at once.
+    pub max_parallel: Option<u32>,
+    /// Replaces the task's `timeout`.
+    pub timeout: Option<Span>,
+    /// Replaces the task's retry policy, together with `retry_on` and `max_losses`.
+    pub retry: Option<Retry>,
+    /// Which failures its own retry policy covers.
+    pub retry_on: Option<RetryOn>,
+    /// How many lost attempts its own retry policy allows.
+    pub max_losses: Option<u32>,
+    /// Shares of pools that each of its executions holds, besides those that the run holds.
+    pub resources: BTreeMap<String, u32>,
+}
+
+impl Step {
+    /// A step that needs no other, with defaults for all other fields.
+    #[must_use]
+    pub fn new(name: impl Into<String>, work: StepWork) -> Self {
+        Self {
+            name: name.into(),
+            work,
+            needs: Vec::new(),
+            when: When::default(),
+            condition: BTreeMap::new(),
+            matrix: BTreeMap::new(),
+            max_parallel: None,
+            timeout: None,
+            retry: None,
+            retry_on: None,
+            max_losses: None,
+            resources: BTreeMap::new(),
+        }
+    }
+
+    /// Its action, unless it is an approval.
+    #[must_use]
+    pub fn action(&self) -> Option<&Action> {
+        match &self.work {
+            StepWork::Action(action) => Some(action),
+            StepWork::Approval(_) => None,
+        }
+    }
+
+    /// Its approval, if it is one.
+    #[must_use]
+    pub fn approval(&self) -> Option<&Approval> {
+        match &self.work {
+            StepWork::Action(_) => None,
+            StepWork::Approval(approval) => Some(approval),
+        }
+    }
+}
+
+/// What a step does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StepWork {
+    /// It runs an action, which is not a workflow.
+    Action(Action),
+    /// It waits for a person.
+    Approval(Approval),
+}
+
+/// Who may approve a step, and for how long.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Approval {
+    /// The least role of the approver. The service checks it, because roles are not replicated.
+    pub role: Option<String>,
+    /// Whether whoever started or retried the run may not approve.
+    pub not_requester: bool,
+    /// The step times out if nobody has decided after this long.
+    pub expires: Option<Span>,
+}
+
+/// Which outcomes of its needs make a step run. A step is decided when all of them have ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum When {
+    /// All succeeded.
+    #[default]
+    Succeeded,
+    /// One failed. A skip is no failure.
+    Failed,
+    /// Any outcome, even if the run was cancelled or timed out.
+    Always,
+}
+
+words!(When { "succeeded" => Succeeded, "failed" => Failed, "always" => Always });
+
+/// The values of one axis of a matrix.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Axis {
+    /// JSON text of a list.
+    Values(String),
+    /// A JSON Pointer to a list in the run's values, such as `/steps/plan/result/shards`.
+    From(String),
+}

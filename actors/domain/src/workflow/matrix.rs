@@ -1,0 +1,81 @@
+//! The items of a matrix: every combination of the values of its axes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Axis;
+use crate::json::{Json, quoted};
+use crate::limits::{MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX};
+use crate::task::sealed::Sealed;
+
+/// The axes of a matrix by name, with each value as JSON text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Matrix(Vec<(Arc<str>, Vec<Sealed>)>);
+
+/// A matrix has no usable items. The texts are stored in events, so they cannot be reworded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MatrixError {
+    /// An axis is not a list.
+    #[error("matrix: the value of `{0}` is missing or is not a list")]
+    NoList(String),
+    /// There are too many combinations.
+    #[error("matrix: there are more than {MATRIX_ITEMS_MAX} items")]
+    TooMany,
+    /// The values are too long.
+    #[error("matrix: the values have more than {MATRIX_BYTES_MAX} bytes")]
+    TooLong,
+}
+
+impl Matrix {
+    /// Reads the axes, taking the lists that they refer to from a run's values.
+    ///
+    /// # Errors
+    /// [`MatrixError`].
+    pub fn of(axes: &BTreeMap<String, Axis>, values: &Json) -> Result<Self, MatrixError> {
+        let mut found = Vec::new();
+        let (mut items, mut bytes) = (1_usize, 0);
+        for (name, axis) in axes {
+            let list = match axis {
+                Axis::Values(text) => Json::parse(text),
+                Axis::From(pointer) => values.at(pointer).cloned(),
+            };
+            let Some(Json::List(list)) = list else { return Err(MatrixError::NoList(name.clone())) };
+            items = items.saturating_mul(list.len());
+            if items.max(list.len()) > MATRIX_ITEMS_MAX {
+                return Err(MatrixError::TooMany);
+            }
+            let texts: Vec<String> = list.iter().map(Json::to_string).collect();
+            bytes += texts.iter().map(|text| text.len() + 1).sum::<usize>();
+            if bytes > MATRIX_BYTES_MAX {
+                return Err(MatrixError::TooLong);
+            }
+            let texts = texts.into_iter().map(|text| Sealed::in_clear(text.into_bytes()));
+            found.push((name.as_str().into(), texts.collect()));
+        }
+        Ok(Self(found))
+    }
+
+    /// The number of items.
+    #[must_use]
+    pub fn items(&self) -> u32 {
+        let sizes = self.0.iter().map(|(_, values)| u32::try_from(values.len()).unwrap_or(u32::MAX));
+        sizes.fold(1, u32::saturating_mul)
+    }
+
+    /// An item as JSON text: an object with one value of each axis. The last axis changes fastest.
+    #[must_use]
+    pub fn item(&self, index: u32) -> String {
+        let mut rest = index as usize;
+        let mut fields = Vec::new();
+        for (name, values) in self.0.iter().rev() {
+            let size = values.len().max(1);
+            let value = values.get(rest % size).and_then(Sealed::text).unwrap_or("null");
+            fields.push(format!("{}:{value}", quoted(name)));
+            rest /= size;
+        }
+        fields.reverse();
+        format!("{{{}}}", fields.join(","))
+    }
+}

@@ -1,0 +1,157 @@
+//! A workflow's definition in the form that its runs use.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{Axis, Step, StepWork};
+use crate::codec::{self, Since};
+use crate::task::action::{Action, Operation};
+use crate::task::definition::Definition;
+use crate::task::parameters::Parameter;
+use crate::task::rules::{Requirement, Rules};
+use crate::task::sealed::Sealed;
+use crate::task::trigger::Trigger;
+
+/// A workflow with its references resolved.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// Its steps; each comes after those that it needs.
+    pub steps: Vec<PlannedStep>,
+    /// The task's parameters.
+    pub parameters: BTreeMap<String, Parameter>,
+}
+
+/// One step of a [`Plan`]. Other steps are referred to by position.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedStep {
+    /// The step as it was defined.
+    pub step: Step,
+    /// Its name.
+    pub name: Arc<str>,
+    /// The steps that it needs.
+    pub needs: Vec<usize>,
+    /// Those steps, and all that they need.
+    pub ancestors: BTreeSet<usize>,
+    /// The ancestors that its action refers to.
+    pub action_reads: BTreeSet<usize>,
+    /// The ancestors that its condition and its matrix refer to.
+    pub decision_reads: BTreeSet<usize>,
+    /// Whether a later step refers to it, so that its results are kept.
+    pub is_read: bool,
+    /// Whether a matrix comes from its result, which may then be longer.
+    pub feeds_matrix: bool,
+    /// The rules of its executions.
+    pub rules: Arc<Rules>,
+    /// The definition of its executions: an ordinary task with the step's action.
+    pub definition: Sealed,
+}
+
+impl Plan {
+    /// Returns the plan of a definition, which has no steps unless it is a workflow.
+    ///
+    /// Needs that do not precede their step are dropped, so that a run always ends. Validation rejects them.
+    #[must_use]
+    pub fn of(definition: &Definition) -> Self {
+        let mut steps: Vec<PlannedStep> = Vec::new();
+        for step in definition.action.steps() {
+            let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
+            let needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
+            let inherited = needs.iter().flat_map(|need| &steps[*need].ancestors);
+            let ancestors: BTreeSet<usize> = inherited.chain(&needs).copied().collect();
+            let among_ancestors = |names: BTreeSet<&str>| -> BTreeSet<usize> {
+                ancestors.iter().copied().filter(|ancestor| names.contains(&*steps[*ancestor].name)).collect()
+            };
+            // Every text of the action is in its encoding, whichever fields actions gain.
+            let encoded = codec::encode(&step.work);
+            let action_reads = among_ancestors(referenced_steps(&String::from_utf8_lossy(&encoded)));
+            let sources = step.matrix.values().filter_map(|axis| match axis {
+                Axis::From(pointer) => Some(pointer),
+                Axis::Values(_) => None,
+            });
+            let matrix_reads = among_ancestors(sources.filter_map(|pointer| step_of(pointer)).collect());
+            let mut decision_reads =
+                among_ancestors(step.condition.keys().filter_map(|pointer| step_of(pointer)).collect());
+            decision_reads.extend(&matrix_reads);
+            action_reads.iter().chain(&decision_reads).for_each(|read| steps[*read].is_read = true);
+            matrix_reads.iter().for_each(|read| steps[*read].feeds_matrix = true);
+            let own = step_definition(definition, step);
+            steps.push(PlannedStep {
+                step: step.clone(),
+                name: step.name.as_str().into(),
+                needs,
+                ancestors,
+                action_reads,
+                decision_reads,
+                is_read: false,
+                feeds_matrix: false,
+                rules: Arc::new(step_rules(&own, step)),
+                definition: Sealed::definition(&own),
+            });
+        }
+        Self { steps, parameters: definition.parameters.clone() }
+    }
+
+    /// As [`Plan::of`]. An unreadable definition has no steps.
+    #[must_use]
+    pub fn of_sealed(definition: &Sealed) -> Self {
+        definition.open_definition().map(|definition| Self::of(&definition)).unwrap_or_default()
+    }
+
+    /// The position of the step with this name.
+    #[must_use]
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.steps.iter().position(|step| *step.name == *name)
+    }
+}
+
+/// The names that follow `steps.` in a text. A false match only keeps a result that is not needed.
+fn referenced_steps(text: &str) -> BTreeSet<&str> {
+    let ends_name = |char: char| !char.is_ascii_alphanumeric() && !matches!(char, '-' | '_');
+    let after = text.match_indices("steps.").map(|(at, found)| &text[at + found.len()..]);
+    after.filter_map(|rest| rest.split(ends_name).next()).collect()
+}
+
+/// The step that a pointer into a run's values leads to.
+fn step_of(pointer: &str) -> Option<&str> {
+    pointer.strip_prefix("/steps/")?.split('/').next()
+}
+
+/// The labels are left out, because the run already counts towards their limits.
+fn step_definition(workflow: &Definition, step: &Step) -> Definition {
+    let action = match &step.work {
+        StepWork::Action(action) => action.clone(),
+        StepWork::Approval(_) => Action::Builtin { operation: Operation::Noop, parameters: None },
+    };
+    let (retry, retry_on, max_losses) = match step.retry {
+        Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
+        None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
+    };
+    Definition {
+        kind: workflow.kind,
+        timeout: step.timeout.unwrap_or(workflow.timeout),
+        queue_timeout: workflow.queue_timeout,
+        retry,
+        retry_on,
+        max_losses,
+        circuit_breaker: workflow.circuit_breaker,
+        delivery: workflow.delivery,
+        priority: workflow.priority,
+        resources: step.resources.clone(),
+        author: workflow.author.clone(),
+        ..Definition::new(workflow.name.clone(), Trigger::Manual, action)
+    }
+}
+
+fn step_rules(definition: &Definition, step: &Step) -> Rules {
+    let rules = Rules::of(definition);
+    match step.approval() {
+        Some(approval) => Rules {
+            requirement: Requirement::Approval { since: Since },
+            execution_timeout: approval.expires,
+            queue_timeout: None,
+            claims: None,
+            ..rules
+        },
+        None => rules,
+    }
+}
