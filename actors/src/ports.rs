@@ -8,6 +8,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use escapement_domain::command::Report;
+use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
@@ -188,11 +189,13 @@ pub struct Finished {
     pub end: AttemptEnd,
     /// Resource usage, if known.
     pub usage: Option<Usage>,
+    /// The files that it kept, within the limits of the log.
+    pub artifacts: Vec<Artifact>,
 }
 
 impl From<AttemptEnd> for Finished {
     fn from(end: AttemptEnd) -> Self {
-        Self { end, usage: None }
+        Self { end, usage: None, artifacts: Vec::new() }
     }
 }
 

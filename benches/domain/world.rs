@@ -130,6 +130,7 @@ impl World {
                     finished_at: at,
                     outcome,
                     usage: None,
+                    artifacts: Vec::new(),
                 })
             })
             .take(count)

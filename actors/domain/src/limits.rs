@@ -188,6 +188,14 @@ pub const PARAMETERS_MAX: usize = 64;
 pub const PARAMETER_VALUES_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of an approver's comment.
 pub const APPROVAL_COMMENT_BYTES_MAX: usize = 1_024;
+/// Artifacts of one attempt.
+pub const ARTIFACTS_MAX: usize = 500;
+/// Bytes of the encoded list of one attempt's artifacts.
+pub const ARTIFACT_LIST_BYTES_MAX: usize = 56 * 1024;
+/// Bytes of an artifact's path, and of a pattern.
+pub const ARTIFACT_PATH_BYTES_MAX: usize = 1_024;
+/// Patterns in the `artifacts` of one action.
+pub const ARTIFACT_PATTERNS_MAX: usize = 64;
 /// Tasks that one command replans.
 pub const REPLANS_PER_COMMAND_MAX: usize = 4_096;
 
@@ -277,6 +285,11 @@ const _: () = assert!(
     "a full filter fits into a definition"
 );
 const _: () = assert!(EVENT_PAYLOAD_BYTES_MAX < COMMAND_BYTES_MAX / 4, "a payload fits into its command");
+const _: () = assert!(
+    STEP_RESULTS_BYTES_MAX + ERROR_BYTES_MAX + FAILED_ITEMS_BYTES_MAX + ARTIFACT_LIST_BYTES_MAX
+        < COMMAND_BYTES_MAX - 16 * 1024,
+    "the largest result fits into a report with its artifacts"
+);
 const _: () = assert!(SECRET_BYTES_MAX < COMMAND_BYTES_MAX / 4, "a secret fits into its command");
 const _: () = assert!(REPLANS_PER_COMMAND_MAX * 32 <= COMMAND_BYTES_MAX, "a full replan fits into an entry");
 const _: () = assert!(COMMAND_WINDOW.0 <= IDEMPOTENCY_WINDOW.0, "a key outlives the command that it named");

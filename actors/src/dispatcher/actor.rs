@@ -266,6 +266,7 @@ impl DispatcherActor {
             finished_at: now,
             outcome,
             usage: None,
+            artifacts: Vec::new(),
         });
     }
 

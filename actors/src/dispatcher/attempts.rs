@@ -39,10 +39,11 @@ impl Running {
     pub(super) fn result(
         &self,
         execution: ExecutionId,
-        finished: Option<Finished>,
+        mut finished: Option<Finished>,
         now: Timestamp,
     ) -> AttemptResult {
         let usage = finished.as_ref().and_then(|finished| finished.usage);
+        let artifacts = finished.as_mut().map(|finished| std::mem::take(&mut finished.artifacts));
         let outcome = match finished.map(|finished| finished.end) {
             Some(AttemptEnd::Cancelled) if self.handing_back && !self.cancelled => AttemptOutcome::HandedBack,
             Some(end) => outcome_of(end),
@@ -59,6 +60,7 @@ impl Running {
             finished_at: now,
             outcome,
             usage,
+            artifacts: artifacts.unwrap_or_default(),
         }
     }
 }

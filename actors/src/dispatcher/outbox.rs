@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 
 use escapement_domain::command::{AttemptOutcome, AttemptResult, Report};
+use escapement_domain::execution::artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{Incarnation, NodeId};
 use escapement_domain::limits::{
@@ -104,7 +105,7 @@ fn bytes_of(result: &AttemptResult) -> usize {
         | AttemptOutcome::HandedBack
         | AttemptOutcome::NotStarted => 0,
     };
-    texts + RESULT_BYTES
+    texts + artifact::list_bytes(&result.artifacts) + RESULT_BYTES
 }
 
 /// Converts an attempt's end to an outcome within the size limits. An oversized result is truncated and does
@@ -180,6 +181,7 @@ mod tests {
                 finished_at: Timestamp(0),
                 outcome: AttemptOutcome::Succeeded(None),
                 usage: None,
+                artifacts: Vec::new(),
             };
             Outbox { ended: vec![result; ended].into(), ..Outbox::default() }
         };

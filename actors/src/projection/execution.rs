@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause, RunEvent};
+use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
@@ -21,6 +22,8 @@ use serde::{Deserialize, Serialize};
 
 /// Number of most recent attempts that a row keeps.
 pub const ATTEMPTS_KEPT: usize = 100;
+/// Maximum size of the artifact lists of a row. The event log still has the lists of older attempts.
+const ARTIFACT_LISTS_BYTES_MAX: usize = 256 * 1024;
 /// Maximum size of a row: the retained attempts with the longest errors, plus the longest result.
 const ROW_BYTES_MAX: usize = 1024 * 1024;
 
@@ -97,6 +100,9 @@ pub struct AttemptRow {
     pub error: Option<Arc<str>>,
     /// Resource usage, if the worker measured it.
     pub usage: Option<Usage>,
+    /// The files that it kept. Empty for old attempts of a row whose lists are too large together.
+    #[serde(with = "Since::<19>")]
+    pub artifacts: Vec<Artifact>,
 }
 
 fn text_in(sealed: &Sealed) -> Option<&str> {
@@ -436,6 +442,7 @@ impl ExecutionRow {
             failure: None,
             error: None,
             usage: None,
+            artifacts: Vec::new(),
         };
         // Most executions have one attempt, and a burst keeps many rows in memory.
         self.attempts.reserve_exact(1);
@@ -508,6 +515,14 @@ impl ExecutionRow {
             attempt.failure = ended.failure;
             attempt.usage = ended.usage;
             attempt.error = ended.error.clone();
+            attempt.artifacts.clone_from(&ended.artifacts);
+        }
+        let mut listed = 0;
+        for attempt in self.attempts.iter_mut().rev() {
+            listed += artifact::list_bytes(&attempt.artifacts);
+            if listed > ARTIFACT_LISTS_BYTES_MAX {
+                attempt.artifacts = Vec::new();
+            }
         }
         self.error = ended.error.clone();
         if ended.failed_items.is_some() {

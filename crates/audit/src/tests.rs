@@ -109,6 +109,7 @@ impl Driver {
             finished_at: Timestamp(NOW + 5),
             outcome: AttemptOutcome::Succeeded(Some(Sealed::in_clear(b"{\"passed\":12}".to_vec()))),
             usage: None,
+            artifacts: Vec::new(),
         };
         let (node, incarnation) = WORKER;
         let report = Report { node, incarnation, sequence: self.index, results: vec![result] };

@@ -42,7 +42,7 @@ pub use egress::{Cidr, EgressRefused, EgressRule};
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
-pub use process::{LauncherCommand, ProcessExecutor};
+pub use process::{ArtifactPattern, LauncherCommand, ProcessExecutor};
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use secrets::{IdTokenSource, SecretGuard, SecretSource, with_secrets};
 pub use umask::keep_files_private;

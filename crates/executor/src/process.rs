@@ -10,6 +10,7 @@
 
 mod end;
 mod environment;
+mod pattern;
 mod rules;
 
 use std::io;
@@ -46,6 +47,7 @@ use super::users::Identity;
 use super::{ExecutorError, descriptors, failed, failure, items, umask};
 use end::{Stopped, end};
 use environment::{chosen_directory, environment};
+pub use pattern::ArtifactPattern;
 pub(super) use rules::ResolvedRules;
 
 /// Grace period after the SIGTERM on timeout.
@@ -398,7 +400,7 @@ impl Attempt {
         transcript.finish();
         // The guardian exits after its final message. Reap it so that no zombie remains.
         let _ = tokio::time::timeout(GUARDIAN_MARGIN, self.guardian.wait()).await;
-        Finished { end: end(stopped, last, result, failed_items, transcript), usage }
+        Finished { end: end(stopped, last, result, failed_items, transcript), usage, artifacts: Vec::new() }
     }
 
     /// Receives the guardian's next message. Returns `None` if it exited without a final one.

@@ -484,7 +484,7 @@ impl TestNode {
         });
         let at = self.clock.now();
         let result =
-            AttemptResult { execution, tenant, token, started_at: at, finished_at: at, outcome, usage: None };
+            AttemptResult { execution, tenant, token, started_at: at, finished_at: at, outcome, usage: None, artifacts: Vec::new() };
         let sequence = self.reports.fetch_add(1, Ordering::SeqCst) + 1;
         let (node, incarnation) = WORKER;
         self.scheduler(Request::Report(Report { node, incarnation, sequence, results: vec![result] }));

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
+use crate::execution::artifact::Artifact;
 use crate::execution::failure::Failure;
 use crate::execution::usage::Usage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
@@ -38,6 +40,9 @@ pub struct AttemptResult {
     pub outcome: AttemptOutcome,
     /// Its resource usage, if the worker measured it.
     pub usage: Option<Usage>,
+    /// The files that it kept.
+    #[serde(with = "Since::<19>")]
+    pub artifacts: Vec<Artifact>,
 }
 
 /// How an attempt ended.

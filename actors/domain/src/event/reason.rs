@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::execution::artifact::Artifact;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::Status;
 use crate::execution::usage::Usage;
@@ -30,6 +31,9 @@ pub struct AttemptEnded {
     pub failed_items: Option<Sealed>,
     /// Its resource usage, if the worker measured it.
     pub usage: Option<Usage>,
+    /// The files that it kept.
+    #[serde(with = "Since::<19>")]
+    pub artifacts: Vec<Artifact>,
 }
 
 /// Why an occurrence was not run.

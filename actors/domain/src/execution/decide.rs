@@ -32,6 +32,7 @@ pub fn report(execution: &Execution, result: &AttemptResult, now: Timestamp) -> 
         error: None,
         failed_items: None,
         usage: result.usage,
+        artifacts: result.artifacts.clone(),
     };
     let task = execution.task;
     let id = execution.id;

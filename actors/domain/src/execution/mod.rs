@@ -3,6 +3,7 @@
 //! Does not contain: the assignment of attempts to workers (see [`replica::placement`](crate::replica)), or
 //! running them.
 
+pub mod artifact;
 pub mod binding;
 pub mod decide;
 pub mod failure;

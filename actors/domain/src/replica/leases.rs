@@ -207,6 +207,7 @@ impl ApplyContext<'_> {
             finished_at: self.at,
             outcome,
             usage: None,
+            artifacts: Vec::new(),
         };
         self.conclude(open, execution_rules::report(open, &result, self.at));
         self.continue_after(open);

@@ -105,6 +105,13 @@ pub struct ProcessAction {
     /// temporary one.
     #[serde(with = "Since::<18>")]
     pub directory: Option<String>,
+    /// Glob patterns, relative to the working directory, of the files to keep when the program ends.
+    #[serde(with = "Since::<19>")]
+    pub artifacts: Vec<String>,
+    /// A glob pattern, relative to the working directory, of its `JUnit` XML reports. They are kept as
+    /// artifacts too.
+    #[serde(with = "Since::<19>")]
+    pub junit: Option<String>,
 }
 
 impl ProcessAction {
@@ -119,6 +126,8 @@ impl ProcessAction {
             limits: ProcessLimits::default(),
             user: None,
             directory: None,
+            artifacts: Vec::new(),
+            junit: None,
         }
     }
 }

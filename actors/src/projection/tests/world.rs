@@ -159,6 +159,7 @@ impl World {
             finished_at: Timestamp(self.now - 1),
             outcome,
             usage: None,
+            artifacts: Vec::new(),
         };
         let (node, incarnation) = grant.of_node().expect("a node's");
         let report = Report { node, incarnation, sequence: self.reports, results: vec![result] };

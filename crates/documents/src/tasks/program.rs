@@ -5,9 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_domain::command::Programs;
+use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX};
 use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
-use escapement_executor::{EnvDeny, ProgramUser};
+use escapement_executor::{ArtifactPattern, EnvDeny, ProgramUser};
 use escapement_formats::json::{Field, Fields, ValidationErrors, shown};
 
 use super::program_limits::Limits;
@@ -80,6 +81,11 @@ pub(super) fn read(
         .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
     let user = fields.read("user", errors, |field, errors| user(field, context, errors));
     let directory = fields.read("directory", errors, directory);
+    let artifacts = fields.read("artifacts", errors, |field, errors| {
+        let patterns = field.elements_up_to(ARTIFACT_PATTERNS_MAX, "patterns", errors)?;
+        Some(patterns.iter().filter_map(|element| pattern(element, errors)).collect())
+    });
+    let junit = fields.read("junit", errors, pattern);
     let (program, args) = command?;
     Some(ProcessAction {
         program,
@@ -89,7 +95,21 @@ pub(super) fn read(
         limits: limits.map(Into::into).unwrap_or_default(),
         user,
         directory,
+        artifacts: artifacts.unwrap_or_default(),
+        junit,
     })
+}
+
+/// Reads a glob pattern of files below the working directory.
+fn pattern(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let pattern = field.text(1..=ARTIFACT_PATH_BYTES_MAX, no_nul, " without NUL", errors)?;
+    match ArtifactPattern::new(&pattern) {
+        Ok(_) => Some(pattern),
+        Err(detail) => {
+            errors.add(&field.pointer, format!("`{}` is not a valid pattern: {detail}", shown(&pattern)));
+            None
+        }
+    }
 }
 
 fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {

@@ -175,6 +175,7 @@ impl ApplyContext<'_> {
             error: None,
             failed_items: None,
             usage: None,
+            artifacts: Vec::new(),
         };
         self.record(open.tenant, event(open.task, ended));
         self.continue_after(&open);

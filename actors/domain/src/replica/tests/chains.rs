@@ -323,6 +323,7 @@ fn more_steps_than_one_command_may_begin_are_continued() {
         finished_at: at,
         outcome: AttemptOutcome::Succeeded(None),
         usage: None,
+        artifacts: Vec::new(),
     };
     let results = runs.iter().map(result).collect();
     let report = Report { node: WORKER.0, incarnation: WORKER.1, sequence: 1, results };

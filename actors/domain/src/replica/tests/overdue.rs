@@ -57,6 +57,7 @@ fn succeed(world: &mut World, execution: ExecutionId) {
         finished_at: Timestamp(world.now),
         outcome: AttemptOutcome::Succeeded(None),
         usage: None,
+        artifacts: Vec::new(),
     };
     world.reports += 1;
     let report =

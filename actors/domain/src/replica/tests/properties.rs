@@ -304,6 +304,7 @@ impl Player {
             finished_at: at,
             outcome,
             usage: None,
+            artifacts: Vec::new(),
         };
         let sequence = self.world.reports;
         self.scheduler(Request::Report(Report {
