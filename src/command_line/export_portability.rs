@@ -13,7 +13,8 @@ pub(super) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
     task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Replaces each predecessor for which `rename` has a result, in the trigger and in `inputs`.
+/// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs` and in the conditions of
+/// steps.
 pub(super) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Option<String>) {
     let mut prefixes = Vec::new();
     for entry in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -24,13 +25,22 @@ pub(super) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
             *old = new;
         }
     }
-    for (_, source) in task.get_mut("inputs").and_then(Value::as_object_mut).into_iter().flatten() {
-        let renamed = prefixes.iter().find_map(|(old, new)| {
-            let rest = source.as_str()?.strip_prefix(old.as_str())?;
+    let renamed = |pointer: &str| {
+        prefixes.iter().find_map(|(old, new)| {
+            let rest = pointer.strip_prefix(old.as_str())?;
             (rest.is_empty() || rest.starts_with('/')).then(|| format!("{new}{rest}"))
-        });
-        if let Some(renamed) = renamed {
+        })
+    };
+    for (_, source) in task.get_mut("inputs").and_then(Value::as_object_mut).into_iter().flatten() {
+        if let Some(renamed) = source.as_str().and_then(renamed) {
             *source = renamed.into();
+        }
+    }
+    for place in ["/steps", "/action/steps"] {
+        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
+        for condition in steps.filter_map(|(_, step)| step.get_mut("if")?.as_object_mut()) {
+            let entries = std::mem::take(condition).into_iter();
+            condition.extend(entries.map(|(pointer, value)| (renamed(&pointer).unwrap_or(pointer), value)));
         }
     }
 }

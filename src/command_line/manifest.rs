@@ -23,7 +23,7 @@ const EXTENSIONS: [&str; 4] = ["yaml", "yml", "toml", "json"];
 /// Maximum file size.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Fields that are written first.
-const LEADING_FIELDS: [&str; 5] = ["name", "description", "kind", "trigger", "action"];
+const LEADING_FIELDS: [&str; 7] = ["name", "description", "kind", "trigger", "parameters", "action", "steps"];
 
 /// A task definition from a file.
 #[derive(Clone, Debug, PartialEq)]
@@ -129,7 +129,7 @@ fn unnamed(source: &str, task: &Value) -> Failure {
     let failure = Failure::stopped(format!("{source} has no name: tasks are identified by name"));
     match task.as_object().into_iter().flatten().find(|(_, value)| value[0].is_object()) {
         Some((key, _)) => failure.advise(format!(
-            "if `{}` is meant as a top-level list, call it tasks, calendars, pools, limits, notifications or alerts",
+            "if `{}` is meant as a top-level list, call it tasks, calendars, pools, limits, notifications, alerts or hooks",
             shown(key)
         )),
         None => failure,
@@ -260,10 +260,28 @@ impl<T: Serialize> Serialize for Ordered<'_, T> {
     }
 }
 
-/// A definition with the most important fields first.
-fn ordered(definition: &Value) -> Ordered<'_, &Value> {
-    let fields = definition.as_object().into_iter().flatten();
-    let mut fields: Vec<(&str, &Value)> = fields.map(|(name, value)| (name.as_str(), value)).collect();
+/// A field of a definition.
+#[derive(serde::Serialize)]
+#[serde(untagged)]
+enum OrderedField<'a> {
+    Plain(&'a Value),
+    Steps(Ordered<'a, &'a Value>),
+}
+
+/// A definition with the most important fields first, and its steps in dependency order.
+fn ordered(definition: &Value) -> Ordered<'_, OrderedField<'_>> {
+    let mut fields = Vec::new();
+    for (name, value) in definition.as_object().into_iter().flatten() {
+        let field = match value.as_object().filter(|_| name == "steps") {
+            Some(steps) => {
+                let names = escapement_documents::tasks::minimal_steps(definition).into_iter();
+                let steps = names.filter_map(|(name, _)| steps.get_key_value(&name));
+                OrderedField::Steps(Ordered(steps.map(|(name, step)| (name.as_str(), step)).collect()))
+            }
+            None => OrderedField::Plain(value),
+        };
+        fields.push((name.as_str(), field));
+    }
     fields
         .sort_by_key(|(name, _)| LEADING_FIELDS.iter().position(|first| first == name).unwrap_or(usize::MAX));
     Ordered(fields)

@@ -143,7 +143,13 @@ pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     if let Some(last) = &task.last_execution {
         sheet.line("last execution", format!("{} {}", last.id, last.status));
     }
-    sheet.line("action", json_text(&definition.action));
+    let steps = escapement_documents::tasks::minimal_steps(&definition.action);
+    if steps.is_empty() {
+        sheet.line("action", json_text(&definition.action));
+    }
+    for (name, step) in &steps {
+        sheet.line("step", format!("{name} {}", json_text(step)));
+    }
     sheet.line("timeout", &definition.timeout);
     sheet.line("deadline", or_empty(&definition.deadline));
     sheet.line("retry", json_text(&definition.retry));

@@ -100,6 +100,7 @@ pub(super) fn build_environment(
             executors(options, &executor_clock, housekeeping, backups, reports(service.clone()))
                 .map_err(|error| error.to_string())?;
         sender.set_runner(runner);
+        service.task_service().accept_roles_of(keys.clone());
         let builtin = Arc::new(BuiltinGuard { executor: executors.builtin, service: service.clone(), keys });
         Ok(traced(Executors { builtin, ..executors }, &executor_spans, &executor_clock))
     };

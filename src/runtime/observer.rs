@@ -79,7 +79,8 @@ pub(super) fn sample_raft_on_scrape(group: Group, metrics: &Metrics) {
 }
 
 /// Counts executions and attempts that end, and logs failed executions, until the state is dropped. Only the
-/// leader does, so that a sum over the nodes counts each once.
+/// leader does, so that a sum over the nodes counts each once. A workflow counts as one execution, and the
+/// attempts are those of its steps.
 pub(super) async fn count_outcomes(machine: Arc<Machine>, metrics: Metrics) {
     let ((), mut entries) = machine.subscribe(|_, _| ());
     let mut failures = FailureLog::new(Arc::downgrade(&machine), Arc::new(SystemClock));
@@ -95,14 +96,17 @@ pub(super) async fn count_outcomes(machine: Arc<Machine>, metrics: Metrics) {
         }
         for record in applied.records.iter() {
             let Record { event, .. } = record;
-            outcome(event).into_iter().for_each(|outcome| metrics.execution_ended(outcome));
-            if let Some(ended) = ended(event) {
+            if !event.is_of_step() {
+                outcome(event).into_iter().for_each(|outcome| metrics.execution_ended(outcome));
+                failures.observe(record);
+            }
+            // No worker holds a workflow's run or an approval, so they end without a fencing token.
+            if let Some(ended) = ended(event).filter(|ended| ended.token != 0) {
                 metrics.attempt_ended(ended.finished_at.since(ended.started_at).into(), ended.usage);
             }
             if matches!(event, Event::TaskRetry { .. }) {
                 metrics.retries.inc();
             }
-            failures.observe(record);
         }
     }
 }

@@ -105,4 +105,6 @@ mod traces;
 mod triggers;
 mod upgrades;
 mod user_text;
+mod workflow_guide;
+mod workflow_rights;
 mod zone_data;

@@ -5,6 +5,7 @@
 mod legacy_fields;
 mod permissions;
 mod tasks_schema;
+mod workflow_steps;
 
 use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::schema::Discriminator;
@@ -30,6 +31,7 @@ pub use tasks_schema::tasks_schema;
         (name = "cluster", description = "Membership, leadership, backups and node maintenance."),
         (name = "events", description = "Published events that start tasks."),
         (name = "executions", description = "Executions, their attempts and their output."),
+        (name = "hooks", description = "Inbound webhooks that publish events."),
         (name = "limits", description = "Concurrency limits, pools, quotas and circuit breakers."),
         (name = "notifications", description = "Notifications and alert rules."),
         (name = "pings", description = "Reports from monitored jobs that run elsewhere."),
@@ -49,6 +51,7 @@ pub(crate) fn served() -> String {
     // The annotations consist of strings and numbers, which always serialise.
     let mut document = serde_json::to_value(Document::openapi()).unwrap_or_default();
     legacy_fields::add_to(&mut document["components"]["schemas"]);
+    workflow_steps::forbid_nesting(&mut document["components"]["schemas"]);
     document.to_string()
 }
 

@@ -16,6 +16,7 @@ mod consistency;
 pub mod error;
 pub mod executions;
 mod feature;
+pub mod hooks;
 pub mod limits;
 mod lookups;
 pub mod monitors;
@@ -138,6 +139,8 @@ pub struct Service {
     deps: Arc<ServiceDependencies>,
     /// Replaces [`ServiceDependencies::rules`] after a reload.
     process_rules: Reloadable<ProcessRules>,
+    /// Has the roles that the configuration defines. Only the built-in roles are known without it.
+    token_keys: Reloadable<Option<escapement_security::Keys>>,
     reconciliations: Arc<schedules::fires::ReconciliationCache>,
     schedules: Arc<parking_lot::Mutex<ScheduleIndex>>,
     tails: Arc<audit::event_tail::EventTails>,
@@ -158,6 +161,7 @@ impl Service {
     pub fn new(deps: ServiceDependencies) -> Self {
         Self {
             process_rules: Reloadable::new(deps.rules.clone()),
+            token_keys: Reloadable::new(None),
             deps: Arc::new(deps),
             reconciliations: Arc::default(),
             schedules: Arc::default(),

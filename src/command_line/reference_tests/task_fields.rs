@@ -8,6 +8,9 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use serde_json::{Value, json};
 
+/// The JSON Pointer of the step in a minimal workflow.
+const STEP: &str = "/action/steps/NAME";
+
 /// One kind of object in a task.
 struct Section<'a> {
     title: String,
@@ -32,6 +35,7 @@ fn minimal(name: &str) -> Value {
         "process" => json!({ "type": name, "program": "/usr/bin/true" }),
         "queue" => json!({ "type": name, "queue": "suites" }),
         "builtin" => json!({ "type": name, "operation": "noop" }),
+        "workflow" => json!({ "type": name, "steps": { "NAME": { "approval": {} } } }),
         // It needs one class of failures, even while the other is omitted.
         "retry_on" => json!({ "signal": true, "timeout": true }),
         _ => json!({}),
@@ -116,6 +120,10 @@ impl<'a> Section<'a> {
         if self.schema["required"].as_array().is_some_and(|names| names.contains(&json!(field))) {
             return ("required".into(), text.into());
         }
+        // A step needs one of the two.
+        if self.pointer == STEP && ["action", "approval"].contains(&field) {
+            return ("none".into(), text.into());
+        }
         let task = with_defaults(&self.task_with(field, None));
         let value = task.pointer(&format!("{}/{field}", self.pointer)).filter(|value| !value.is_null());
         match (value, text.split_once(" Default: ")) {
@@ -129,7 +137,7 @@ impl<'a> Section<'a> {
     /// The section of an object in one of this object's fields.
     fn nested(&self, field: &str, schema: &'a Value) -> Self {
         let pointer = format!("{}/{field}", self.pointer);
-        let path = pointer[1..].replace('/', ".");
+        let path = pointer[1..].replace("action/steps", "steps").replace('/', ".");
         let kind = schema["properties"]["type"]["enum"][0].as_str();
         Self {
             title: kind.map_or_else(|| format!("`{path}`"), |kind| format!("`{path}` of type `{kind}`")),
@@ -148,6 +156,15 @@ impl<'a> Section<'a> {
             let meaning = if field == "type" { "Selects this type.".into() } else { description(schema) };
             let (default, meaning) = self.default_and_description(field, &meaning);
             text += &format!("| `{field}` | {} | {default} | {meaning} |\n", type_name(schema, definitions));
+            if field == "steps" {
+                let (schema, task) = (&definitions["WorkflowStep"], self.task.clone());
+                below += &Self { title: "`steps.NAME`".into(), schema, pointer: STEP.into(), task }
+                    .render(definitions);
+            }
+            // These have the same fields in a step as in a task.
+            if self.pointer == STEP && ["action", "retry"].contains(&field.as_str()) {
+                continue;
+            }
             for object in alternatives(schema, definitions) {
                 if object["properties"].is_object() {
                     below += &self.nested(field, object).render(definitions);

@@ -91,6 +91,7 @@ impl SyntheticLog {
             task_version: 1,
             next: FOLLOWING,
             held,
+            binding: None,
         };
         self.add(Timestamp(minute(instant).0 + late_ms), event);
     }
@@ -137,6 +138,7 @@ impl SyntheticLog {
             task_version: 1,
             next: FOLLOWING,
             reason,
+            binding: None,
         };
         self.add(minute(scheduled_at), skipped);
     }
@@ -325,6 +327,7 @@ fn an_unscheduled_fire_is_unexpected_and_a_manual_run_is_ignored() {
         task_version: 1,
         next: None,
         held: false,
+        binding: None,
     };
     log.add(minute(14), by_hand);
     log.check(15, "10 on_time, 13 unexpected");

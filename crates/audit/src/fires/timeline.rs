@@ -214,9 +214,10 @@ impl TaskTimeline {
                     }
                     // These count towards `max_runs`, but are not scheduled occurrences.
                     Occurrence::Event(_) | Occurrence::After { .. } | Occurrence::Joined { .. } => {}
-                    Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Monitor { .. } => {
-                        return;
-                    }
+                    Occurrence::Manual(_)
+                    | Occurrence::Backfill { .. }
+                    | Occurrence::Monitor { .. }
+                    | Occurrence::Step { .. } => return,
                 }
                 self.count_run();
             }
@@ -239,7 +240,8 @@ impl TaskTimeline {
                     | Occurrence::Backfill { .. }
                     | Occurrence::Event(_)
                     | Occurrence::After { .. }
-                    | Occurrence::Joined { .. } => {}
+                    | Occurrence::Joined { .. }
+                    | Occurrence::Step { .. } => {}
                 }
             }
             Event::Monitor(MonitorEvent::Due { occurrence, scheduled_at, .. }) => {

@@ -7,18 +7,19 @@ use escapement_domain::codec::Since;
 use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::task::action as domain;
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Encode, Field, Fields, ValidationErrors, raw};
+use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::program::{self, PATH_BYTES_MAX, is_program};
 use super::program_limits::Limits;
+use super::steps::{self, OrderedSteps, WorkflowStep};
 use super::{ValidationContext, http_call, names};
 
 /// The allowed lengths of a report's period.
 pub const REPORT_PERIODS: RangeInclusive<Span> = Span::hours(1)..=Span::hours(92 * 24);
-const AVAILABLE: [&str; 4] = ["http", "process", "queue", "builtin"];
+const AVAILABLE: [&str; 5] = ["http", "process", "queue", "builtin", "workflow"];
 /// Maximum backups that one task keeps.
 const BACKUPS_KEPT_MAX: u64 = 10_000;
 
@@ -76,6 +77,14 @@ pub(crate) enum Action {
         /// `~/PATH`. Default: a temporary directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         directory: Option<String>,
+        /// Glob patterns of the files to keep when the program ends, relative to its working directory. A
+        /// directory that matches is kept with everything in it.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schema(example = json!(["dist/*"]))]
+        artifacts: Vec<String>,
+        /// The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        junit: Option<String>,
     },
     /// Waits in a queue until an external worker leases it.
     Queue {
@@ -94,6 +103,12 @@ pub(crate) enum Action {
         #[serde(default)]
         #[schema(value_type = Option<serde_json::Value>)]
         parameters: Option<Box<RawValue>>,
+    },
+    /// Runs steps, each when those that it needs have ended.
+    Workflow {
+        /// The steps by name, at most 256.
+        #[schema(value_type = BTreeMap<String, WorkflowStep>)]
+        steps: OrderedSteps,
     },
 }
 
@@ -152,6 +167,8 @@ impl From<domain::Action> for Action {
                 limits: process.limits.into(),
                 user: process.user,
                 directory: process.directory,
+                artifacts: process.artifacts,
+                junit: process.junit,
             },
             domain::Action::Queue { queue, payload } => Self::Queue { queue, payload: json(payload) },
             domain::Action::Builtin { operation, parameters } => Self::Builtin {
@@ -163,6 +180,7 @@ impl From<domain::Action> for Action {
                 },
                 parameters: json(parameters),
             },
+            domain::Action::Workflow { steps, .. } => Self::Workflow { steps: steps.into() },
         }
     }
 }
@@ -173,8 +191,37 @@ impl Encode<domain::Action> for Action {
     }
 }
 
-/// Reads an action.
-pub(super) fn read(
+/// Reads a task's `action`, or its short form `steps`.
+pub(super) fn read_of_task(
+    task: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<domain::Action> {
+    let Some(steps) = task.take("steps") else {
+        return read(&task.required("action", errors)?, context, errors);
+    };
+    if task.take("action").is_some() {
+        errors.add(&steps.pointer, "`steps` replaces `action`: leave one of them out");
+        return None;
+    }
+    steps::read(&steps, context, errors)
+}
+
+/// Reads the action of a step.
+pub(super) fn read_of_step(
+    field: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<domain::Action> {
+    if field.node.field("type").and_then(Node::string).is_some_and(|kind| kind == "workflow") {
+        let detail = "a step cannot be a workflow; move its steps into this workflow";
+        errors.add(field.pointer_to("type"), detail);
+        return None;
+    }
+    read(field, context, errors)
+}
+
+fn read(
     field: &Field<'_>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
@@ -187,6 +234,7 @@ pub(super) fn read(
         "process" => program::read(&mut fields, &kind, context, errors).map(domain::Action::Process),
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
+        "workflow" => fields.required("steps", errors).and_then(|field| steps::read(&field, context, errors)),
         other => {
             kind.unknown(other, "an action", &AVAILABLE, errors);
             return None;

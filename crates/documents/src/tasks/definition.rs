@@ -43,9 +43,9 @@ request_body! {
         /// When it runs.
         trigger: task::trigger::Trigger as Trigger =
             required(|field, errors| trigger::read(field, context, task_names, errors)),
-        /// What it does.
+        /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`.
         action: task::action::Action as Action =
-            required(|field, errors| action::read(field, context, errors)),
+            required_among(|fields, errors| action::read_of_task(fields, context, errors)),
         /// Values to copy from the execution's cause into the action's JSON, as a map from target to source
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]
@@ -175,6 +175,7 @@ impl TaskDefinition {
             pause_after_failures: self.pause_after_failures,
             notify: self.notify,
             author: None,
+            parameters: BTreeMap::new(),
         }
     }
 }
@@ -209,10 +210,16 @@ pub(super) fn read(
     // An invalid predecessor is missing from the trigger, and has been reported.
     if errors.is_empty() {
         super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
+        super::step_references::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);
     inputs::check_compatibility(&definition, field, errors);
-    http_call::check_heartbeat_timeout(&definition, field, errors);
+    http_call::check_heartbeat_timeout(
+        &definition.action,
+        definition.timeout,
+        &field.pointer_to("action"),
+        errors,
+    );
     if errors.is_empty() && context.purpose == Purpose::Create {
         let error = no_occurrence_error(&definition, &field.pointer, context.now);
         error.into_iter().for_each(|ValidationError { pointer, detail }| errors.add(pointer, detail));

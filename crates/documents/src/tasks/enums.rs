@@ -64,6 +64,8 @@ in_documents! {
     pub(crate) IfPast(trigger::IfPast);
     /// The required outcome of the preceding tasks.
     pub(crate) AfterCondition(trigger::AfterCondition);
+    /// Which outcomes of the steps that it needs make a step run.
+    pub(crate) StepWhen(escapement_domain::workflow::When);
 }
 
 fn schema_of<T: Words>(description: &str) -> RefOr<Schema> {

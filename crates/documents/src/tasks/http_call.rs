@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::limits::SPAN_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, Fields, ValidationErrors, shown};
 use reqwest::Url;
@@ -95,22 +94,21 @@ fn has_host_after_scheme(url: &str) -> bool {
 
 /// Checks that the heartbeat timeout does not exceed the attempt's timeout.
 pub(super) fn check_heartbeat_timeout(
-    definition: &Definition,
-    field: &Field<'_>,
+    action: &Action,
+    most: Span,
+    place: &str,
     errors: &mut ValidationErrors,
 ) {
-    let Action::Http(HttpAction { completion: Completion::Callback { heartbeat_timeout }, .. }) =
-        &definition.action
+    let Action::Http(HttpAction { completion: Completion::Callback { heartbeat_timeout }, .. }) = action
     else {
         return;
     };
-    let most = definition.timeout;
     let found = *heartbeat_timeout;
     if let Some(silence) = found.filter(|silence| *silence > most) {
         let detail = format!(
             "must be at most the attempt's timeout, which is {most}, got {silence}: shorten it or increase `timeout`"
         );
-        errors.add(format!("{}/action/heartbeat_timeout", field.pointer), detail);
+        errors.add(format!("{place}/heartbeat_timeout"), detail);
     }
 }
 

@@ -26,7 +26,8 @@ pub(super) fn event(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> O
     Some(Trigger::Event { name: name?, filter: filter.unwrap_or_default() })
 }
 
-fn filter(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, String>> {
+/// Reads a map from JSON Pointers to the values that they must lead to.
+pub(super) fn filter(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, String>> {
     let entries = field.entries(errors)?;
     if entries.len() > FILTER_VALUES_MAX {
         let found = entries.len();
@@ -115,6 +116,13 @@ pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, er
         }
     }
     if definition.inputs.is_empty() {
+        return;
+    }
+    if !definition.action.steps().is_empty() {
+        errors.add(
+            place("inputs"),
+            "a workflow cannot have `inputs`; declare `parameters` with `from` instead",
+        );
         return;
     }
     if !caused {

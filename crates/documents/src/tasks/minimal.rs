@@ -1,12 +1,13 @@
 //! The minimal form of a task's document, without read-only fields and defaults.
 
 use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
+use escapement_domain::task::definition::{Definition, Retry};
 use escapement_domain::task::state::Phase;
 use escapement_domain::task::trigger::Trigger;
+use escapement_domain::workflow::{Approval, Step, StepWork};
 use serde_json::{Map, Value, json};
 
-use super::{READ_ONLY, TaskDefinition};
+use super::{READ_ONLY, TaskDefinition, step_order};
 
 /// A task document with all default values.
 pub fn defaults() -> Value {
@@ -30,7 +31,51 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     }
     fields.get_mut("trigger").into_iter().for_each(shorten);
     fields.get_mut("action").into_iter().for_each(shorten);
+    if let Some(mut steps) =
+        fields.get_mut("action").and_then(|action| action.get_mut("steps")).map(Value::take)
+    {
+        steps.as_object_mut().into_iter().flat_map(Map::values_mut).for_each(shorten_step);
+        fields.remove("action");
+        fields.insert("steps".into(), steps);
+    }
     fields
+}
+
+/// The steps of an action's document without default values, by name and in dependency order; none unless it is
+/// a workflow.
+#[must_use]
+pub fn minimal_steps(action: &Value) -> Vec<(String, Value)> {
+    let Some(steps) = action["steps"].as_object() else { return Vec::new() };
+    let graph = steps.iter().map(|(name, step)| {
+        let needs = step["needs"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let needs = needs.filter(|need| steps.contains_key(*need)).map(str::to_owned).collect();
+        Step { needs, ..Step::new(name, StepWork::Approval(Approval::default())) }
+    });
+    let names: Vec<String> = match step_order::sorted(graph.collect()) {
+        Ok(sorted) => sorted.into_iter().map(|step| step.name).collect(),
+        Err(_) => steps.keys().cloned().collect(),
+    };
+    let minimal = |name: String| {
+        let mut step = steps[&name].clone();
+        shorten_step(&mut step);
+        (name, step)
+    };
+    names.into_iter().map(minimal).collect()
+}
+
+fn shorten_step(step: &mut Value) {
+    let Some(fields) = step.as_object_mut() else { return };
+    let default_values = json!({ "needs": [], "when": "succeeded", "if": {}, "matrix": {}, "resources": {} });
+    fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
+    fields.get_mut("action").into_iter().for_each(shorten);
+    if let Some(approval) = fields.get_mut("approval").and_then(Value::as_object_mut) {
+        approval.retain(|_, value| !value.is_null() && *value != false);
+    }
+    if let Some(retry) = fields.get_mut("retry").and_then(Value::as_object_mut) {
+        let default_values = serde_json::to_value(super::policies::Retry::of(Retry::DEFAULT, None, None));
+        let default_values = default_values.unwrap_or_default();
+        retry.retain(|name, value| name == "max_attempts" || default_values.get(name) != Some(value));
+    }
 }
 
 /// Removes default values from a trigger or an action.

@@ -60,23 +60,35 @@ pub(super) fn resolve_inputs(
         _ => return,
     };
     for (target, source) in &mut definition.inputs {
-        let Some((task, rest)) = source_task(source) else { continue };
-        // A name that several tasks have is clear if only one of them is a predecessor.
-        let named = names.get(&task).into_iter().flatten().filter(|id| predecessors.contains(id));
-        let found = match named.collect::<Vec<_>>().as_slice() {
-            [only] => Ok(**only),
-            _ => resolve(&task, names),
-        };
-        let place = format!("{}/inputs/{}", field.pointer, escaped(target));
-        match found {
-            Ok(id) if predecessors.contains(&id) => *source = format!("/tasks/{id}{rest}"),
-            Ok(_) => errors.add(
-                place,
-                format!("`{}` is not a predecessor of this task; list it in `trigger.tasks`", shown(&task)),
-            ),
-            Err(detail) => errors.add(place, detail),
+        match resolve_source(source, predecessors, names) {
+            Some(Ok(resolved)) => *source = resolved,
+            Some(Err(detail)) => errors.add(format!("{}/inputs/{}", field.pointer, escaped(target)), detail),
+            None => {}
         }
     }
+}
+
+/// Replaces the task's name in a pointer such as `/tasks/build/result` with its id. Returns `None` for other
+/// pointers.
+pub(super) fn resolve_source(
+    source: &str,
+    predecessors: &[TaskId],
+    names: &TaskNames,
+) -> Option<Result<String, String>> {
+    let (task, rest) = source_task(source)?;
+    // A name that several tasks have is clear if only one of them is a predecessor.
+    let named = names.get(&task).into_iter().flatten().filter(|id| predecessors.contains(id));
+    let found = match named.collect::<Vec<_>>().as_slice() {
+        [only] => Ok(**only),
+        _ => resolve(&task, names),
+    };
+    Some(match found {
+        Ok(id) if predecessors.contains(&id) => Ok(format!("/tasks/{id}{rest}")),
+        Ok(_) => {
+            Err(format!("`{}` is not a predecessor of this task; list it in `trigger.tasks`", shown(&task)))
+        }
+        Err(detail) => Err(detail),
+    })
 }
 
 /// Resolves an id or name to a task, or says why it cannot.

@@ -2,6 +2,7 @@
 
 mod events;
 mod programs;
+mod workflows;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::task::definition::{CircuitBreaker, Delivery, Kind, Misfire, Overlap, Retry};

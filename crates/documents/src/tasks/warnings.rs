@@ -14,6 +14,8 @@ use escapement_domain::task::trigger::{Syntax, Trigger};
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{escaped, shown};
 
+use super::placed_actions;
+
 /// Returns the warnings for a tenant's definition. `rules` are this node's.
 #[must_use]
 pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
@@ -22,16 +24,17 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
         _ => None,
     };
     let expression = expression.map(|detail| format!("/trigger/expression: {detail}"));
-    let program = match &definition.action {
-        Action::Process(program) => of_program(program, tenant, rules),
+    let program = placed_actions(&definition.action).filter_map(|(place, action)| match action {
+        Action::Process(program) => of_program(program, &place, tenant, rules),
         _ => None,
-    };
+    });
     let losses = (definition.max_losses.is_some_and(|most| most > 1) && definition.delivery == Delivery::AtMostOnce)
         .then(|| "/retry/max_losses: has no effect, because an at_most_once execution ends with its first lost attempt".to_owned());
     expression
         .into_iter()
         .chain(program)
         .chain(losses)
+        .chain(super::overlap_warning::of_overlap(definition))
         .chain(of_deadline(definition))
         .chain(of_monitor(definition))
         .chain(of_inputs(definition))
@@ -80,14 +83,14 @@ fn of_deadline(definition: &Definition) -> Option<String> {
 }
 
 /// Returns why an attempt would fail on this node, if this node is allowed to run the program.
-fn of_program(action: &ProcessAction, tenant: &str, rules: &ProcessRules) -> Option<String> {
+fn of_program(action: &ProcessAction, place: &str, tenant: &str, rules: &ProcessRules) -> Option<String> {
     rules.policy.check(&action.program).ok()?;
     if let Err(detail) = rules.users.choose(tenant, action.user.as_deref()) {
-        return Some(format!("/action: {detail}"));
+        return Some(format!("{place}: {detail}"));
     }
     // A path that cannot be checked may still exist.
     let is_missing = matches!(Path::new(&action.program).try_exists(), Ok(false));
     is_missing.then(|| {
-        format!("/action/program: there is no `{}` on this node, which would run it", action.program)
+        format!("{place}/program: there is no `{}` on this node, which would run it", action.program)
     })
 }

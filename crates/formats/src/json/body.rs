@@ -35,7 +35,8 @@ use super::{Field, raw};
 /// - `for Type`, before `ignoring`, adds conversions from and to a type that has the same fields.
 /// - `as Type` gives the JSON type of a field where it differs from the Rust type; see [`Encode`].
 /// - A reader is a `FnOnce(&Field, &mut ValidationErrors) -> Option<T>`. `required(reader, hint)` adds a
-///   hint to the error for a missing field.
+///   hint to the error for a missing field. The reader of `required_among` gets the object's `Fields` instead,
+///   for a field that has a second spelling.
 /// - Fields are read in order. Readers and defaults see the earlier fields, and `check` sees all fields,
 ///   each as an `Option` that is `None` if it is missing or invalid. Rules across fields therefore still
 ///   run when an unrelated field is invalid.
@@ -114,7 +115,11 @@ macro_rules! request_body {
         $fields.read_required($crate::request_body!(@key $field), Some($hint), $errors, $reader)
     };
 
+    (@read $fields:ident $errors:ident $field:ident required_among($reader:expr)) => {
+        $fields.read_with($errors, $reader)
+    };
     (@value $field:ident required) => { $field? };
+    (@value $field:ident required_among) => { $field? };
     (@value $field:ident optional) => { $field };
     (@value $field:ident optional $default:expr) => {
         match $field {

@@ -401,6 +401,15 @@ impl<'a> Fields<'a> {
         read(&field, errors)
     }
 
+    /// Runs a reader that takes its fields itself. The signature spares the closure its type annotations.
+    pub fn read_with<T>(
+        &mut self,
+        errors: &mut ValidationErrors,
+        read: impl FnOnce(&mut Self, &mut ValidationErrors) -> Option<T>,
+    ) -> Option<T> {
+        read(self, errors)
+    }
+
     /// Ignores read-only fields that clients may send back.
     pub fn ignore(&mut self, names: &[&str]) {
         for name in names {

@@ -40,6 +40,9 @@ const FIELD_LABELS: [(&str, &str); 24] = [
 /// Fields with user-supplied JSON, which are compared as a whole.
 const OPAQUE_FIELDS: [&str; 4] = ["/action/body", "/action/payload", "/action/parameters", "/trigger/filter"];
 
+/// Fields of a step that are compared as a whole. An approval may have no fields.
+const OPAQUE_STEP_FIELDS: [&str; 2] = ["/if", "/approval"];
+
 /// One changed field, with its old and new values, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
@@ -87,7 +90,7 @@ fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Di
 /// Collects every non-object value under its JSON pointer.
 fn collect_leaves(value: &Value, pointer: String, into: &mut BTreeMap<String, String>) {
     let text = match value {
-        Value::Object(fields) if !OPAQUE_FIELDS.contains(&pointer.as_str()) => {
+        Value::Object(fields) if !is_opaque(&pointer) => {
             fields.iter().for_each(|(name, value)| collect_leaves(value, format!("{pointer}/{name}"), into));
             return;
         }
@@ -102,7 +105,23 @@ fn collect_leaves(value: &Value, pointer: String, into: &mut BTreeMap<String, St
     into.insert(pointer, text);
 }
 
+/// Splits a pointer into a step's name and the pointer within that step.
+fn within_step(pointer: &str) -> Option<(&str, &str)> {
+    let rest = pointer.strip_prefix("/steps/")?;
+    Some(rest.split_at(rest.find('/')?))
+}
+
+fn is_opaque(pointer: &str) -> bool {
+    match within_step(pointer) {
+        Some((_, field)) => OPAQUE_FIELDS.contains(&field) || OPAQUE_STEP_FIELDS.contains(&field),
+        None => OPAQUE_FIELDS.contains(&pointer),
+    }
+}
+
 fn field_label(pointer: &str) -> String {
+    if let Some((step, field)) = within_step(pointer) {
+        return format!("Step {step}: {}", field_label(field));
+    }
     let known = FIELD_LABELS.iter().find_map(|(known, label)| match pointer.strip_prefix(known) {
         Some(rest) if rest.is_empty() || known.ends_with('/') => Some(format!("{label}{rest}")),
         _ => None,
@@ -161,5 +180,16 @@ mod tests {
             let [before, after]: [Value; 2] = serde_json::from_str(text).expect("JSON");
             assert_eq!(between(&before, &after, false).len(), 2_048);
         });
+    }
+
+    #[test]
+    fn a_changed_step_is_named() {
+        let workflow = |steps: Value| json!({ "action": { "type": "workflow", "steps": steps } });
+        let call = |number: u8| json!({ "action": { "type": "http", "body": { "a": number } } });
+        let before = workflow(json!({ "roll_back": call(1) }));
+        let after = workflow(json!({ "roll_back": call(2), "gate": { "approval": { "role": null } } }));
+        let labels: Vec<String> =
+            between(&before, &after, false).into_iter().map(|found| found.what).collect();
+        assert_eq!(labels, ["Step gate: Approval", "Step roll_back: Action: body"]);
     }
 }

@@ -7,6 +7,7 @@
 mod acknowledge;
 mod alerts;
 mod api_viewer;
+mod approvals;
 mod audit;
 mod chain;
 mod cluster;
@@ -14,6 +15,7 @@ mod csv;
 mod differences;
 mod formatting;
 mod frame;
+mod hooks;
 mod limits;
 mod live;
 mod monitor;
@@ -23,12 +25,14 @@ mod output;
 #[cfg(feature = "oidc")]
 mod provider_sign_in;
 mod report;
+mod run_steps;
 mod runs;
 mod session;
 mod strip;
 mod task_fields;
 mod task_form;
 mod task_history;
+mod task_steps;
 mod tasks;
 mod time_line;
 mod week;
@@ -94,9 +98,14 @@ pub(crate) static PAGES: &[Entry] = &[
     // Notifications that were already sent link to this address.
     page!(GET "/runs/{id}", runs::show, session(Read)),
     page!(POST "/executions/{id}/retry", runs::retry, session(OperateTasks)),
+    page!(POST "/executions/{id}/steps/{step}/retry", run_steps::retry_from, session(OperateTasks)),
     page!(POST "/executions/{id}/cancel", runs::cancel, session(OperateTasks)),
     page!(POST "/runs/{id}/retry", runs::retry, session(OperateTasks)),
     page!(POST "/runs/{id}/cancel", runs::cancel, session(OperateTasks)),
+    page!(GET "/approvals", approvals::list, session(Read)),
+    page!(GET "/approvals/{id}", approvals::show, session(Read)),
+    page!(POST "/approvals/{id}/approve", approvals::approve, session(Read)),
+    page!(POST "/approvals/{id}/reject", approvals::reject, session(Read)),
     page!(GET "/timeline", time_line::show, session(Read)),
     page!(GET "/timeline/week/csv", week::csv, session(Read)),
     page!(GET "/report", report::show, session(Read)),
@@ -109,6 +118,7 @@ pub(crate) static PAGES: &[Entry] = &[
     page!(GET "/audit/csv", audit::csv, AUDIT),
     page!(GET "/alerts", alerts::show, session(Read)),
     page!(GET "/alerts/csv", alerts::csv, session(Read)),
+    page!(GET "/hooks", hooks::show, session(Read)),
     page!(GET "/notifications", notifications::show, session(Read)),
     page!(GET "/notifications/csv", notifications::csv, session(Read)),
     page!(POST "/notifications/{name}/test", notifications::test, session(ManageNotifications)),

@@ -176,6 +176,7 @@ fn put(document: &mut Value, changed: &Fields) {
             action.retain(|name, _| name != "program" && name != "args");
         }
         action.insert((*key).into(), fields["work"].clone().into());
+        document.as_object_mut().and_then(|task| task.remove("steps"));
     }
     // A recurrence rule can have several lines, so only its zone has a field.
     if has(&["timezone"]) && document["trigger"]["type"] == "rrule" {

@@ -7,6 +7,7 @@ use escapement_audit::definition_json;
 use escapement_documents::tasks::{ValidatedTask, defaults, minimal_fields};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::action::Action;
+use escapement_domain::workflow::{Step, StepWork};
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::tasks::task::Task;
 use escapement_security::Permission;
@@ -257,13 +258,22 @@ fn text_of(action: &mut Action) -> Option<&mut String> {
         Action::Http(call) => call.body.as_mut(),
         Action::Queue { payload, .. } => payload.as_mut(),
         Action::Builtin { parameters, .. } => parameters.as_mut(),
-        Action::Process(_) => None,
+        Action::Process(_) | Action::Workflow { .. } => None,
     }
 }
 
 /// Keeps the original text of JSON whose value is unchanged: the form preserves neither key order nor the
 /// digits of long numbers.
 fn keep_text(action: &mut Action, mut present: Action) {
+    if let Action::Workflow { steps, .. } = action {
+        for step in steps {
+            let before =
+                present.steps().iter().find(|before| before.name == step.name).and_then(Step::action);
+            if let (StepWork::Action(action), Some(before)) = (&mut step.work, before) {
+                keep_text(action, before.clone());
+            }
+        }
+    }
     let value = |text: &str| serde_json::from_str::<Value>(text).ok();
     if let (Some(text), Some(before)) = (text_of(action), text_of(&mut present))
         && value(text) == value(before)

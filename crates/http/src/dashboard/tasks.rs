@@ -91,6 +91,7 @@ struct TaskPage {
     /// Each upcoming fire in the schedule's time zone, with a note.
     next: Vec<(DisplayTime, String)>,
     monitor: Option<MonitorSection>,
+    steps: Vec<super::task_steps::DefinedStep>,
     runs: Vec<ExecutionListRow>,
     definition: String,
     /// The label of the button that starts the task. A scheduled monitor has none, because a start would make it
@@ -289,14 +290,17 @@ pub(super) async fn show(visitor: Visitor) -> Page {
             .map_or_else(String::new, |began| format_duration(row.finished_at.unwrap_or(now).since(began))),
         why: why(row),
     };
-    let mut definition = Value::from(minimal_fields(&definition_json(&task.definition), &defaults()));
+    let mut definition = definition_json(&task.definition);
     conceal_json(&mut definition["action"]);
+    let steps = super::task_steps::rows(&definition["action"]);
+    let definition = Value::from(minimal_fields(&definition, &defaults()));
     // The upcoming fires already show that the task is waiting for its scheduled time.
     let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let page = TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), &visitor),
         id: id.to_string(),
+        steps,
         icon: icon_of(&task),
         state: match task.pause.until.filter(|_| task.state == TaskState::Paused) {
             Some(until) => paused_until(&visitor.zone.day(until), task.pause.reason.as_deref()),

@@ -7,13 +7,16 @@ use serde_json::{Value, json};
 const COMPONENTS: &str = "#/components/schemas/";
 /// The schema name of a task definition.
 const TASK: &str = "TaskDefinition";
+/// The schema name of a task that has `steps` instead of `action`.
+const WORKFLOW: &str = "TaskWithSteps";
 /// The top-level lists of settings, with the schema name of each one's request body.
-const SETTINGS: [(&str, &str); 5] = [
+const SETTINGS: [(&str, &str); 6] = [
     ("calendars", "CalendarDefinition"),
     ("pools", "PoolCapacity"),
     ("limits", "LimitCapacity"),
     ("notifications", "NotificationDefinition"),
     ("alerts", "AlertDefinition"),
+    ("hooks", "HookDefinition"),
 ];
 
 /// The schema: a file holds one task, a list of tasks, or lists under `tasks` and the keys of the settings.
@@ -32,12 +35,13 @@ pub fn tasks_schema() -> Value {
             definitions.insert(name, schema);
         }
     }
-    let task = json!({ "$ref": format!("#/$defs/{TASK}") });
+    let task = json!({ "anyOf": [{ "$ref": format!("#/$defs/{TASK}") }, { "$ref": format!("#/$defs/{WORKFLOW}") }] });
     let list = json!({ "type": "array", "items": task });
     let extensions = json!({ "^(x-|\\$schema$)": {} });
     let mut lists = json!({ "tasks": list });
     let mut definitions = Value::from(definitions);
     definitions[TASK]["patternProperties"] = extensions.clone();
+    definitions[WORKFLOW] = with_steps(&definitions);
     for (key, name) in SETTINGS {
         // A file has the path parameters of the request among the fields of its body.
         let setting = &mut definitions[name];
@@ -58,6 +62,15 @@ pub fn tasks_schema() -> Value {
         "anyOf": [task, list, lists],
         "$defs": definitions,
     })
+}
+
+/// The short form of a workflow. The OpenAPI document lacks it, because its responses always have `action`.
+fn with_steps(definitions: &Value) -> Value {
+    let mut task = definitions[TASK].clone();
+    task["properties"]["steps"] = definitions["WorkflowAction"]["properties"]["steps"].clone();
+    task["properties"].as_object_mut().and_then(|fields| fields.remove("action"));
+    task["required"] = json!(["name", "trigger", "steps"]);
+    task
 }
 
 /// Rewrites references to point to the schema's own `$defs`, and collects their targets.
@@ -92,6 +105,7 @@ mod tests {
         let text = schema.to_string();
         assert!(!text.contains(COMPONENTS));
         assert!(schema["$defs"][TASK]["properties"]["trigger"].is_object());
+        assert!(schema["$defs"][WORKFLOW]["properties"]["steps"].is_object());
         assert_eq!(schema["$defs"]["LimitCapacity"]["required"], json!(["max_concurrent", "name", "kind"]));
         assert!(schema["anyOf"][2]["properties"]["notifications"].is_object());
         for part in text.split("\"#/$defs/").skip(1) {

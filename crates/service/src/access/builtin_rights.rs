@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptOrder;
+use escapement_documents::tasks::placed_actions;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
 use escapement_domain::task::action::{Action, Operation};
@@ -79,13 +80,15 @@ fn report_needs(parameters: &Value) -> Vec<Need> {
     needs
 }
 
-/// A validation error for each field of a builtin that the principal may not save.
+/// A validation error for each field of a builtin, or of builtin steps, that the principal may not save.
 pub(crate) fn missing_rights(principal: &Principal, action: &Action, pointer: &str) -> Vec<ValidationError> {
-    let missing = needs(action).into_iter().filter_map(|need| {
-        let detail = need.check(principal).err()?;
-        Some(ValidationError { pointer: format!("{pointer}/action/{}", need.field), detail })
-    });
-    let mut errors: Vec<ValidationError> = missing.collect();
+    let mut errors = Vec::new();
+    for (place, action) in placed_actions(action) {
+        errors.extend(needs(action).into_iter().filter_map(|need| {
+            let detail = need.check(principal).err()?;
+            Some(ValidationError { pointer: format!("{pointer}{place}/{}", need.field), detail })
+        }));
+    }
     errors.dedup_by(|later, earlier| later.pointer == earlier.pointer);
     errors
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use escapement_documents::tasks::TaskNames;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::security::KeyLimits;
+use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::task::state::Task;
+use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
 
 use super::AccessService;
@@ -68,12 +70,35 @@ impl AccessService<'_> {
     pub async fn reach_work(self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
         let open = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.rules.clone()));
-        let rules =
-            open.or_else(|| self.task_service().find_task(caller.tenant(), task).map(|task| task.rules));
-        match rules.map(|rules| rules.requirement.clone()) {
+        let task = || self.task_service().find_task(caller.tenant(), task);
+        let requirement = match open {
+            Some(rules) => Some(rules.requirement.clone()),
+            None if id.is_step() => self.requirement_of_ended_step(caller, id, task()).await?,
+            None => task().map(|task| task.rules.requirement.clone()),
+        };
+        match requirement {
             Some(Requirement::Queue(queue)) if caller.reaches_queue(&queue) => Ok(()),
             _ => Err(ServiceError::NoSuchExecution),
         }
+    }
+
+    /// A worker repeats its report if the response was lost, and the step has ended by then.
+    async fn requirement_of_ended_step(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        task: Option<Task>,
+    ) -> Result<Option<Requirement>, ServiceError> {
+        let Some(task) = task else { return Ok(None) };
+        self.await_history(Consistency::Linearizable).await?;
+        let row = self.execution_service().find_execution(caller, id)?;
+        let name = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
+        let definition = task.definition.open_definition()?;
+        let step = definition.action.steps().iter().find(|step| Some(step.name.as_str()) == name);
+        Ok(match step.and_then(Step::action) {
+            Some(Action::Queue { queue, .. }) => Some(Requirement::Queue(queue.as_str().into())),
+            _ => None,
+        })
     }
 
     async fn task_of_execution(self, caller: &Caller, id: ExecutionId) -> Result<TaskId, ServiceError> {

@@ -7,6 +7,7 @@ use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::Step;
 use escapement_security::Permission;
 use serde_json::Value;
 
@@ -27,10 +28,17 @@ pub(crate) fn withheld_notice(attempt: &AttemptRow) -> OutputLine {
     }
 }
 
-fn may_report_compliance(definition: &Definition) -> bool {
-    let is_report = matches!(definition.action, Action::Builtin { operation: Operation::Report { .. }, .. });
+/// `step` is the name of the step, if the execution is one.
+fn may_report_compliance(definition: &Definition, step: Option<&str>) -> bool {
+    let action = match step {
+        Some(name) => definition.action.steps().iter().find(|step| step.name == name).and_then(Step::action),
+        None => Some(&definition.action),
+    };
+    let Some(action @ Action::Builtin { operation: Operation::Report { .. }, .. }) = action else {
+        return false;
+    };
     let is_input = ["", "/compliance"].iter().any(|target| definition.inputs.contains_key(*target));
-    is_report && (is_input || parameters_of(&definition.action)["compliance"] == true)
+    is_input || parameters_of(action)["compliance"] == true
 }
 
 impl ExecutionService<'_> {
@@ -45,7 +53,7 @@ impl ExecutionService<'_> {
         }
         let definition = match self.task_service().find_task(caller.tenant(), row.task) {
             Some(task) if task.version == row.task_version => {
-                if task.rules.requirement != Requirement::Builtin {
+                if task.rules.requirement != Requirement::Builtin && !task.rules.is_workflow() {
                     return Ok(false);
                 }
                 Some(task.definition.open_definition()?)
@@ -59,8 +67,9 @@ impl ExecutionService<'_> {
         };
         let result = row.result.as_ref().and_then(Sealed::text);
         let result: Value = result.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let step = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
         let is_suspect = match definition {
-            Some(definition) => may_report_compliance(&definition),
+            Some(definition) => may_report_compliance(&definition, step),
             // The event with its definition was pruned. A report is recognised by its result.
             None => result["title"].is_string(),
         };

@@ -387,7 +387,9 @@ impl BatchCollector<'_> {
             acknowledged.get(&task).is_some_and(|(until, _)| until.is_none_or(|until| at < until))
         };
         for record in records {
-            self.findings.observe(ObservedEvent::of(record), covers, is_acknowledged);
+            if !super::signals::is_reported_by_its_run(&record.event) {
+                self.findings.observe(ObservedEvent::of(record), covers, is_acknowledged);
+            }
         }
     }
 

@@ -1,19 +1,22 @@
 //! Builds a message from the changes in an outbox, and adds the details of their tasks and executions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
+use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
 
 use super::destinations::describe;
 use super::reasons::with_rounded_durations;
+use super::rule::APPROVAL_REQUESTED;
 use super::{IncidentReference, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
 use crate::executions::service::LogQuery;
-use crate::read_models::LineStream;
+use crate::read_models::{ExecutionRow, LineStream};
 
 /// Subjects that a message describes in full.
 const DETAILED_SUBJECTS_MAX: usize = 20;
@@ -103,6 +106,7 @@ pub(super) fn subject_of(tenant: &str, name: &str, change: &Change) -> Subject {
 impl From<&Detail> for Subject {
     fn from(detail: &Detail) -> Self {
         let url = match (detail.task, detail.execution) {
+            (_, Some(execution)) if *detail.event == *APPROVAL_REQUESTED => format!("/approvals/{execution}"),
             (_, Some(execution)) => format!("/executions/{execution}"),
             (Some(task), None) => format!("/tasks/{task}"),
             (None, None) if detail.name.is_empty() => String::new(),
@@ -186,11 +190,28 @@ impl NotificationService<'_> {
         let Some(execution) = subject.execution else { return };
         if let Ok(row) = self.execution_service().execution(caller, execution).await {
             subject.scheduled_at = Some(row.scheduled_at);
+            let step = self.failed_step(&row, &subject.reason);
+            if let Some(error) = step.as_ref().and_then(|step| step.error.as_deref()) {
+                let error = &error[..error.floor_char_boundary(SIGNAL_REASON_BYTES_MAX)];
+                subject.reason = format!("{}: {error}", subject.reason);
+            }
+            let row = step.unwrap_or(row);
             subject.attempts = row.attempt;
             if with_output {
-                subject.output = self.last_lines(caller, execution, row.attempt).await;
+                subject.output = self.last_lines(caller, row.id, row.attempt).await;
             }
         }
+    }
+
+    /// The step, or an item of it, that the reason of a failed run names. A run has no output of its own.
+    fn failed_step(self, run: &ExecutionRow, reason: &str) -> Option<Arc<ExecutionRow>> {
+        run.workflow.as_ref()?;
+        let is_named = |row: &ExecutionRow| {
+            let name = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
+            name.is_some_and(|name| reason.contains(&format!("`{name}`")))
+        };
+        let steps = self.workflow_service().step_rows(run.tenant, run.id).ok()?;
+        steps.into_iter().find(|row| row.status.is_failure() && is_named(row))
     }
 
     async fn last_lines(self, caller: &Caller, execution: ExecutionId, attempt: u32) -> Vec<String> {

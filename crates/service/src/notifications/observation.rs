@@ -100,7 +100,9 @@ impl<'a> Observer<'a> {
             let (records, has_more) = self.feed.read().await?;
             for record in records.iter().filter(|record| record.header.sequence <= end) {
                 let covers = |task| service.is_in_scope(tenant, self.name, &self.rule, Some(task));
-                findings.observe(ObservedEvent::of(record), covers, |_, _| false);
+                if !super::signals::is_reported_by_its_run(&record.event) {
+                    findings.observe(ObservedEvent::of(record), covers, |_, _| false);
+                }
             }
             if !has_more || self.feed.seen() >= end {
                 break;

@@ -50,6 +50,12 @@ pub(super) fn event_types(rule: &Rule, tracker: &Tracker) -> Vec<String> {
     rule.events.iter().map(String::as_str).chain(ALWAYS_READ).chain(starts).map(str::to_owned).collect()
 }
 
+/// Whether notifications ignore an event: a workflow has one incident, which follows its runs and not their steps.
+/// An approval belongs to a step too, but nothing else would announce it.
+pub(super) fn is_reported_by_its_run(event: &Event) -> bool {
+    event.is_of_step() && !matches!(event, Event::Workflow(..))
+}
+
 fn watches_starts(rule: &Rule, tracker: &Tracker) -> bool {
     rule.notifies_on(LATE) || tracker.incidents().keys().any(|subject| subject.kind == Kind::Late)
 }
@@ -112,6 +118,9 @@ impl<'a> Translator<'a> {
     }
 
     pub(super) async fn read(&mut self, record: &Record) {
+        if is_reported_by_its_run(&record.event) {
+            return;
+        }
         let is_handled = match &record.event {
             Event::Alert(event) => self.read_alert(record, event),
             Event::Placement(event) => self.read_placement(record, event),
@@ -196,6 +205,7 @@ impl<'a> Translator<'a> {
             Occurrence::Backfill { .. }
             | Occurrence::After { .. }
             | Occurrence::Joined { .. }
+            | Occurrence::Step { .. }
             | Occurrence::Monitor { .. } => return,
         };
         let lateness = record.header.at.since(row.scheduled_at.plus(jitter));

@@ -333,7 +333,8 @@ fn settles(event: &Event, at: Timestamp) -> bool {
             | Occurrence::Backfill { .. }
             | Occurrence::Event(_)
             | Occurrence::After { .. }
-            | Occurrence::Joined { .. } => false,
+            | Occurrence::Joined { .. }
+            | Occurrence::Step { .. } => false,
         },
         Event::TaskMissed { first, last, .. } | Event::TaskSuppressed { first, last, .. } => {
             (*first..=*last).contains(&at)

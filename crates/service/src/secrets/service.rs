@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
-use escapement_documents::tasks::warnings;
+use escapement_documents::tasks::{placed_actions, warnings};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::Replica;
@@ -190,10 +190,12 @@ impl SecretService<'_> {
                 }
             }
         }
-        if let Action::Queue { payload: Some(payload), .. } = &definition.action
-            && !references(payload).is_empty()
-        {
-            found.push("/action/payload: external workers receive this unchanged: secrets are only substituted in http and process actions".into());
+        for (place, action) in placed_actions(&definition.action) {
+            if let Action::Queue { payload: Some(payload), .. } = action
+                && !references(payload).is_empty()
+            {
+                found.push(format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http and process actions"));
+            }
         }
         for (place, name) in definition.notify.iter().enumerate() {
             if !self.notification_service().has_notification(caller.tenant(), name) {

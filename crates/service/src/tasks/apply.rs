@@ -86,6 +86,9 @@ impl TaskService<'_> {
                 Err(TaskChangeError {
                     error: ServiceError::Rejected(Rejection::Overtaken { .. }), ..
                 }) => {}
+                Err(TaskChangeError { pointer, error }) => {
+                    return Err(TaskChangeError { pointer, error: error.pointing_into(node) });
+                }
                 applied => return applied,
             }
         }

@@ -92,36 +92,36 @@ impl TaskService<'_> {
         definition: &Definition,
         pointer: &str,
     ) -> Result<Option<Author>, Vec<ValidationError>> {
-        let (author, errors) = match &definition.action {
-            action @ Action::Builtin { .. } if is_privileged(action) => {
-                let mut errors = missing_rights(&caller.principal, action, pointer);
-                if errors.is_empty() && caller.principal.subject != owner {
-                    errors = self.access_service().rights_that_the_key_lacks(
-                        caller.tenant(),
-                        owner,
-                        action,
-                        pointer,
-                    );
-                }
-                (Some(with_permissions(&caller.principal)), errors)
+        let action = &definition.action;
+        let (mut author, mut errors) = (None, Vec::new());
+        if is_privileged(action) {
+            errors = missing_rights(&caller.principal, action, pointer);
+            if errors.is_empty() && caller.principal.subject != owner {
+                errors =
+                    self.access_service().rights_that_the_key_lacks(caller.tenant(), owner, action, pointer);
             }
-            Action::Http(_) | Action::Process(_) => {
-                let user = self.secret_service().secret_user(caller, owner);
-                let mut errors = self.secret_service().secrets_out_of_scope(
-                    caller.tenant(),
-                    &user,
-                    &definition.action,
-                    pointer,
-                );
-                if *user.subject != *owner && !user.labels.is_empty() {
-                    errors.extend(borrowed_identity(owner, &definition.action, pointer));
-                }
-                // Most tasks need no author, and there may be millions of them.
-                let is_implied = *user.subject == *owner && user.labels.is_empty();
-                ((!is_implied).then_some(user), errors)
+            author = Some(with_permissions(&caller.principal));
+        }
+        if action.leaves().any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_))) {
+            let user = self.secret_service().secret_user(caller, owner);
+            errors.extend(self.secret_service().secrets_out_of_scope(
+                caller.tenant(),
+                &user,
+                action,
+                pointer,
+            ));
+            if *user.subject != *owner && !user.labels.is_empty() {
+                errors.extend(borrowed_identity(owner, action, pointer));
             }
-            Action::Builtin { .. } | Action::Queue { .. } => return Ok(None),
-        };
+            // Most tasks need no author, and there may be millions of them.
+            let is_implied = *user.subject == *owner && user.labels.is_empty();
+            author = match author {
+                // A workflow with both kinds of steps has one author. Its subject decides about secrets, so a
+                // builtin step must not turn that into the administrator who saved it for the owner.
+                Some(Author { permissions, .. }) => Some(Author { permissions, ..user }),
+                None => (!is_implied).then_some(user),
+            };
+        }
         if errors.is_empty() { Ok(author) } else { Err(errors) }
     }
 
@@ -136,9 +136,11 @@ impl TaskService<'_> {
     }
 }
 
-/// Whether an action is a builtin operation that needs permissions.
+/// Whether an action, or one of its steps, is a builtin operation that needs permissions.
 pub(crate) fn is_privileged(action: &Action) -> bool {
-    matches!(action, Action::Builtin { operation: Operation::Backup { .. } | Operation::Report { .. }, .. })
+    action.leaves().any(|leaf| {
+        matches!(leaf, Action::Builtin { operation: Operation::Backup { .. } | Operation::Report { .. }, .. })
+    })
 }
 
 /// A validation error if the action requests an `id_token`, which would name the owner and not the editor.

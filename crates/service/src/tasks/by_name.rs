@@ -161,7 +161,7 @@ impl TaskService<'_> {
                     ServiceError::NoSuchTask
                     | ServiceError::Rejected(Rejection::KeyReused | Rejection::Overtaken { .. }),
                 ) => {}
-                put => return put,
+                put => return put.map_err(|error| error.pointing_into(node)),
             }
         }
         if self.deps.machine.read(Replica::format) >= FORMAT {

@@ -2,6 +2,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod apply_order;
+mod approval_roles;
 pub(crate) mod authorship;
 pub(crate) mod batch;
 pub(crate) mod bulk;
@@ -11,6 +12,7 @@ pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;
 pub(crate) mod service;
+pub mod short_form;
 pub(crate) mod versions;
 pub mod view;
 pub(crate) mod wait_reasons;

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use escapement_documents::tasks::placed_actions;
 use escapement_domain::task::action::{Action, HttpAction};
+use escapement_domain::workflow::StepWork;
 use escapement_formats::json::escaped;
 use escapement_security::references;
 use reqwest::Url;
@@ -46,7 +48,7 @@ fn named_values(action: &Action) -> Option<NamedValues<'_>> {
     match action {
         Action::Http(call) => Some(("headers", &call.headers, is_secret_header)),
         Action::Process(program) => Some(("env", &program.env, is_secret_variable)),
-        Action::Queue { .. } | Action::Builtin { .. } => None,
+        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
     }
 }
 
@@ -54,7 +56,7 @@ fn named_values_of(action: &mut Action) -> Option<&mut BTreeMap<String, String>>
     match action {
         Action::Http(call) => Some(&mut call.headers),
         Action::Process(program) => Some(&mut program.env),
-        Action::Queue { .. } | Action::Builtin { .. } => None,
+        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
     }
 }
 
@@ -71,8 +73,21 @@ fn hidden_url(call: &HttpAction) -> Option<String> {
     is_plaintext(&password).then(|| url.set_password(Some(HIDDEN)).ok().map(|()| url.to_string()))?
 }
 
-/// Masks an action's plaintext credentials.
+/// The actions of a workflow's steps, with the steps' names; none for other actions.
+fn step_actions(action: &mut Action) -> impl Iterator<Item = (&str, &mut Action)> {
+    let steps = match action {
+        Action::Workflow { steps, .. } => steps.as_mut_slice(),
+        _ => &mut [],
+    };
+    steps.iter_mut().filter_map(|step| match &mut step.work {
+        StepWork::Action(action) => Some((step.name.as_str(), action)),
+        StepWork::Approval(_) => None,
+    })
+}
+
+/// Masks the plaintext credentials of an action and of its steps.
 pub(crate) fn conceal(action: &mut Action) {
+    step_actions(action).for_each(|(_, action)| conceal(action));
     if let Action::Http(call) = action
         && let Some(hidden) = hidden_url(call)
     {
@@ -89,6 +104,8 @@ pub(crate) fn conceal(action: &mut Action) {
 
 /// Like `conceal`, for an action in an event's JSON.
 pub fn conceal_json(action: &mut Value) {
+    let steps = action.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
+    steps.filter_map(|(_, step)| step.get_mut("action")).for_each(conceal_json);
     for (part, is_secret) in [("headers", is_secret_header as fn(&str) -> bool), ("env", is_secret_variable)]
     {
         let Some(values) = action.get_mut(part).and_then(Value::as_object_mut) else { continue };
@@ -111,8 +128,14 @@ pub fn conceal_json(action: &mut Value) {
     }
 }
 
-/// Restores masked values that a client sent back, from the stored action.
+/// Restores masked values that a client sent back, from the stored action. Steps are matched by name.
 pub(crate) fn restore(action: &mut Action, present: &Action) {
+    for (name, action) in step_actions(action) {
+        let before = present.steps().iter().find(|step| step.name == name);
+        if let Some(before) = before.and_then(|step| step.action()) {
+            restore(action, before);
+        }
+    }
     if let (Action::Http(call), Action::Http(before)) = (&mut *action, present)
         && hidden_url(before).as_ref() == Some(&call.url)
     {
@@ -127,8 +150,12 @@ pub(crate) fn restore(action: &mut Action, present: &Action) {
     }
 }
 
-/// Returns a warning for each plaintext credential in an action.
+/// Returns a warning for each plaintext credential in an action and in its steps.
 pub(crate) fn plaintext_warnings(action: &Action) -> Vec<String> {
+    placed_actions(action).flat_map(|(place, action)| plaintext_warnings_at(&place, action)).collect()
+}
+
+fn plaintext_warnings_at(place: &str, action: &Action) -> Vec<String> {
     let advice = |pointer: String| {
         format!(
             "{pointer}: this value is stored in plain text, in the task and in its events; store it \
@@ -136,33 +163,37 @@ pub(crate) fn plaintext_warnings(action: &Action) -> Vec<String> {
         )
     };
     let url = match action {
-        Action::Http(call) if hidden_url(call).is_some() => Some(advice("/action/url".into())),
+        Action::Http(call) if hidden_url(call).is_some() => Some(advice(format!("{place}/url"))),
         _ => None,
     };
     let named = named_values(action).into_iter().flat_map(|(part, values, is_secret)| {
         let secret = values.iter().filter(move |(name, value)| is_secret(name) && is_plaintext(value));
-        secret.map(move |(name, _)| advice(format!("/action/{part}/{}", escaped(name))))
+        secret.map(move |(name, _)| advice(format!("{place}/{part}/{}", escaped(name))))
     });
     url.into_iter().chain(named).collect()
 }
 
-/// The strings of an action that may refer to secrets, each with its JSON Pointer.
+/// The strings of an action and of its steps that may refer to secrets, each with its JSON Pointer.
 pub(crate) fn texts(action: &Action) -> Vec<(String, &str)> {
+    placed_actions(action).flat_map(|(place, action)| texts_at(&place, action)).collect()
+}
+
+fn texts_at<'a>(place: &str, action: &'a Action) -> Vec<(String, &'a str)> {
     let mut texts = Vec::new();
     match action {
         Action::Http(call) => {
-            texts.push(("/action/url".to_owned(), call.url.as_str()));
-            texts.extend(call.body.as_deref().map(|body| ("/action/body".to_owned(), body)));
+            texts.push((format!("{place}/url"), call.url.as_str()));
+            texts.extend(call.body.as_deref().map(|body| (format!("{place}/body"), body)));
         }
         Action::Process(program) => {
             let args = program.args.iter().enumerate();
-            texts.extend(args.map(|(at, text)| (format!("/action/args/{at}"), text.as_str())));
-            texts.extend(program.stdin.as_deref().map(|stdin| ("/action/stdin".to_owned(), stdin)));
+            texts.extend(args.map(|(at, text)| (format!("{place}/args/{at}"), text.as_str())));
+            texts.extend(program.stdin.as_deref().map(|stdin| (format!("{place}/stdin"), stdin)));
         }
-        Action::Queue { .. } | Action::Builtin { .. } => {}
+        Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
     }
     if let Some((part, values, _)) = named_values(action) {
-        let place = |name: &str| format!("/action/{part}/{}", escaped(name));
+        let place = |name: &str| format!("{place}/{part}/{}", escaped(name));
         texts.extend(values.iter().map(|(name, value)| (place(name), value.as_str())));
     }
     texts

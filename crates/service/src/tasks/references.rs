@@ -1,7 +1,6 @@
 //! A task's references to calendars, pools and other tasks, and the validation errors when one is missing or
 //! too small.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::identifier::TaskId;
@@ -17,7 +16,8 @@ use crate::schedules::calendar_input::no_such_calendar;
 #[derive(Clone, Debug)]
 pub(crate) struct TaskReferences {
     calendars: Vec<String>,
-    resources: BTreeMap<String, u32>,
+    /// The shares that the task and its steps request: the pointer of their owner, the pool and the amount.
+    resources: Vec<(String, String, u32)>,
     /// Its predecessors.
     awaited: Vec<TaskId>,
 }
@@ -28,15 +28,21 @@ impl TaskReferences {
             Trigger::After { tasks, .. } => tasks.clone(),
             _ => Vec::new(),
         };
-        Self { calendars: definition.calendars.clone(), resources: definition.resources.clone(), awaited }
+        let own = definition.resources.iter().map(|(pool, share)| (String::new(), pool.clone(), *share));
+        let of_steps = definition.action.steps().iter().flat_map(|step| {
+            let shares = step.resources.iter();
+            shares.map(|(pool, share)| (format!("/action/steps/{}", step.name), pool.clone(), *share))
+        });
+        Self { calendars: definition.calendars.clone(), resources: own.chain(of_steps).collect(), awaited }
     }
 
     /// Converts a rejection to validation errors of this task; empty if it concerns something else.
     fn validation_errors(&self, error: &ServiceError) -> Vec<ValidationError> {
-        let pool = |name: &Arc<str>, detail: String| {
-            self.resources
-                .contains_key(&**name)
-                .then(|| ValidationError { pointer: format!("/resources/{}", escaped(name)), detail })
+        let pool = |name: &Arc<str>, requested: Option<u32>, detail: String| {
+            let (owner, ..) = self.resources.iter().find(|(_, pool, share)| {
+                **pool == **name && requested.is_none_or(|requested| requested == *share)
+            })?;
+            Some(ValidationError { pointer: format!("{owner}/resources/{}", escaped(name)), detail })
         };
         let after = |task: &TaskId, detail: String| {
             let place = self.awaited.iter().position(|awaited| awaited == task)?;
@@ -48,13 +54,12 @@ impl TaskReferences {
                 return named.map(|name| no_such_calendar(name, &self.calendars)).collect();
             }
             ServiceError::Rejected(Rejection::NoSuchPool { name }) => {
-                pool(name, format!("there is no pool `{name}`; create it with PUT /api/pools/{name}"))
+                pool(name, None, format!("there is no pool `{name}`; create it with PUT /api/pools/{name}"))
             }
             ServiceError::Rejected(Rejection::PoolTooSmall { name, asked: requested, capacity }) => {
-                let is_requested = self.resources.get(&**name) == Some(requested);
                 let detail =
                     format!("the pool `{name}` has a capacity of {capacity}, but {requested} is requested");
-                is_requested.then(|| pool(name, detail)).flatten()
+                pool(name, Some(*requested), detail)
             }
             ServiceError::Rejected(Rejection::MissingTasks { tasks }) => {
                 let missing = tasks.iter().filter_map(|task| after(task, format!("there is no task {task}")));

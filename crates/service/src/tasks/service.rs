@@ -20,6 +20,7 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::redaction::restore;
 use super::references::TaskReferences;
+use super::short_form::point_into;
 use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -57,7 +58,10 @@ impl TaskService<'_> {
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let purpose = if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create };
         let mut checked = self.check(caller, node, pointer, purpose, names)?;
-        self.authorize_new(caller, &mut checked.definition, pointer)?;
+        if let Err(mut errors) = self.authorize_new(caller, &mut checked.definition, pointer) {
+            point_into(node, pointer, &mut errors);
+            return Err(errors);
+        }
         Ok(checked)
     }
 
@@ -79,7 +83,9 @@ impl TaskService<'_> {
             audits: caller.may(Permission::Audit).is_ok(),
         };
         let checked = check_among(node, pointer, &context, names)?;
-        let errors = self.access_service().scope_errors(caller, &checked.definition, pointer, names);
+        let mut errors = self.access_service().scope_errors(caller, &checked.definition, pointer, names);
+        errors.extend(self.unknown_roles(&checked.definition, pointer));
+        point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(checked) } else { Err(errors) }
     }
 
@@ -94,7 +100,9 @@ impl TaskService<'_> {
     pub async fn create_written(self, caller: &Caller, node: Node<'_>) -> Result<TaskView, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
         let errors = match self.check_new_among(caller, node, "", &names) {
-            Ok(checked) => return self.create_task(caller, checked).await,
+            Ok(checked) => {
+                return self.create_task(caller, checked).await.map_err(|error| error.pointing_into(node));
+            }
             Err(errors) if names.values().all(|tasks| tasks.len() == 1) => {
                 return Err(ServiceError::Invalid { faults: errors });
             }
@@ -164,8 +172,12 @@ impl TaskService<'_> {
         let mut checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
         let present = task.definition.open_definition()?;
         restore(&mut checked.definition.action, &present.action);
-        self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer)
-            .map_err(|errors| ServiceError::Invalid { faults: errors })?;
+        self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
+            |mut errors| {
+                point_into(node, pointer, &mut errors);
+                ServiceError::Invalid { faults: errors }
+            },
+        )?;
         Ok(checked)
     }
 

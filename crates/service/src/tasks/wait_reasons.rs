@@ -3,6 +3,7 @@
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::replica::placement::{ConcurrencyLimit, WaitsFor};
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::definition::Overlap;
@@ -10,9 +11,11 @@ use escapement_domain::task::rules::{Requirement, Timing};
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
+use escapement_domain::workflow::Plan;
 
 /// Maximum open executions listed per task.
 const EXECUTIONS_MAX: usize = 100;
+const WAITING_FOR_APPROVAL: &str = "waiting for an approval";
 
 /// One reason for waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,17 +41,34 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
         waits.insert(0, Wait::of_task("owner_disabled", detail));
     }
-    // External workers do not register, so assume that one will come.
-    let is_external = matches!(task.rules.requirement, Requirement::Queue(_));
-    let offered = is_external
-        || replica.workers().values().any(|worker| worker.offers.satisfies(&task.rules.requirement));
-    let open = task.activity.open.iter().filter_map(|id| replica.execution(*id)).take(EXECUTIONS_MAX);
-    waits.extend(open.map(|open| of_execution(open, task, replica)));
-    if task.activity.open.is_empty() && !offered && task.phase() != Phase::Finished {
-        let offer = offer(&task.rules.requirement);
+    let with_steps = |id: &ExecutionId| {
+        std::iter::once(*id).chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
+    };
+    let open = task.activity.open.iter().flat_map(with_steps).filter_map(|id| replica.execution(id));
+    waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica)));
+    if task.activity.open.is_empty()
+        && task.phase() != Phase::Finished
+        && let Some(missing) = missing_offer(task, replica)
+    {
+        let offer = offer(&missing);
         waits.push(Wait::of_task("no_worker", format!("no worker offers {offer}: an execution would wait")));
     }
     waits
+}
+
+/// The first requirement of a task, or of its steps, that no worker satisfies.
+fn missing_offer(task: &Task, replica: &Replica) -> Option<Requirement> {
+    let requirements = if task.rules.is_workflow() {
+        let steps = Plan::of_sealed(&task.definition).steps;
+        steps.iter().map(|step| step.rules.requirement.clone()).collect()
+    } else {
+        vec![task.rules.requirement.clone()]
+    };
+    requirements.into_iter().find(|requirement| match requirement {
+        // External workers do not register, so assume that one will come.
+        Requirement::Queue(_) | Requirement::Approval { .. } | Requirement::Workflow { .. } => false,
+        _ => !replica.workers().values().any(|worker| worker.offers.satisfies(requirement)),
+    })
 }
 
 fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
@@ -85,19 +105,27 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
 }
 
 fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
+    let next = match task.rules.overlap {
+        Overlap::Skip => "the next occurrence is skipped while it runs",
+        Overlap::QueueOne | Overlap::QueueAll => "the next occurrence waits while it runs",
+        Overlap::CancelRunning => "the next occurrence cancels it",
+        Overlap::Allow => "the next occurrence runs concurrently",
+    };
+    let step = open.binding.as_ref().and_then(|binding| binding.step.as_deref());
     let (reason, detail) = match &open.stage {
+        Stage::Held if step.is_some() => ("approval", WAITING_FOR_APPROVAL.to_owned()),
+        Stage::Running(grant) if step.is_some() => {
+            ("running", format!("attempt {} runs on {}", open.attempts, grant.holder))
+        }
+        Stage::RunningSteps { .. } => {
+            ("running", format!("its steps run; {next} (overlap: {})", task.rules.overlap.word()))
+        }
         Stage::Held => (
             "overlap",
             format!("waiting for an earlier execution to end (overlap: {})", task.rules.overlap.word()),
         ),
         Stage::Retrying { until } => ("retry", format!("waiting until {until} for its next attempt")),
         Stage::Running(grant) => {
-            let next = match task.rules.overlap {
-                Overlap::Skip => "the next occurrence is skipped while it runs",
-                Overlap::QueueOne | Overlap::QueueAll => "the next occurrence waits while it runs",
-                Overlap::CancelRunning => "the next occurrence cancels it",
-                Overlap::Allow => "the next occurrence runs concurrently",
-            };
             let attempt = open.attempts;
             (
                 "running",
@@ -110,7 +138,8 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
         }
         Stage::Queued => queued(open, replica),
     };
-    Wait { reason, detail: format!("execution {}: {detail}", open.id), execution: Some(open.id) }
+    let step = step.map(|name| format!(" (step `{name}`)")).unwrap_or_default();
+    Wait { reason, detail: format!("execution {}{step}: {detail}", open.id), execution: Some(open.id) }
 }
 
 /// Returns why a queued execution is waiting, as a code and an explanation.
@@ -151,6 +180,7 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
             let (reason, name) = gate_name(&gate);
             (reason, format!("waiting for {name}"))
         }
+        _ if open.rules.is_workflow() => ("queued", "waiting for its turn to start".into()),
         _ => {
             let mut fit = replica.workers().values().filter(|worker| worker.offers.satisfies(requirement));
             if fit.all(|worker| worker.free() == 0) {
@@ -165,7 +195,8 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
 /// Explains what an open execution is waiting for; `None` if it is running.
 pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String> {
     match open.stage {
-        Stage::Running(_) => None,
+        Stage::Running(_) | Stage::RunningSteps { .. } => None,
+        Stage::Held if open.id.is_step() => Some(WAITING_FOR_APPROVAL.into()),
         Stage::Held => Some("waiting for an earlier execution of its task to end".into()),
         Stage::Retrying { until } => Some(format!("waiting until {until} for its next attempt")),
         Stage::Queued => Some(queued(open, replica).1),
@@ -187,6 +218,8 @@ fn offer(requirement: &Requirement) -> String {
         Requirement::Http => "HTTP calls".into(),
         Requirement::Process(program) => format!("the program {program}"),
         Requirement::Queue(queue) => format!("the queue {queue}"),
+        Requirement::Workflow { .. } => "workflows".into(),
+        Requirement::Approval { .. } => "approvals".into(),
     }
 }
 

@@ -65,6 +65,7 @@ impl SyntheticLog {
             task_version: 1,
             next: FOLLOWING,
             held: false,
+            binding: None,
         };
         self.add(Timestamp(minute(to).0 + late_ms), event);
     }
@@ -260,6 +261,30 @@ fn a_moved_run_counts_towards_max_runs_and_remaining_moves_are_dropped() {
 }
 
 #[test]
+fn a_step_is_no_occurrence_and_does_not_count_towards_max_runs() {
+    let mut twice = every(10);
+    twice.max_runs = Some(2);
+    let mut log = SyntheticLog::of(&twice, 0, 60);
+    log.fires(10, 0);
+    let since = escapement_domain::codec::Since;
+    let step = |step| Occurrence::Step { run: ExecutionId(10), round: 1, step, item: None, since };
+    log.skips(step(0), 10, SkipReason::NoneFailed);
+    let scheduled = Event::TaskScheduled {
+        slot: 0,
+        task: TASK,
+        execution: ExecutionId(1),
+        occurrence: step(1),
+        scheduled_at: minute(10),
+        task_version: 1,
+        next: FOLLOWING,
+        held: false,
+        binding: None,
+    };
+    log.add(minute(11), scheduled);
+    log.check(12, "10 on_time, 20 pending");
+}
+
+#[test]
 fn a_backfill_is_not_a_scheduled_occurrence() {
     let mut log = SyntheticLog::of(&every(10), 0, 15);
     let instant = minute(5);
@@ -272,6 +297,7 @@ fn a_backfill_is_not_a_scheduled_occurrence() {
         task_version: 1,
         next: FOLLOWING,
         held: false,
+        binding: None,
     };
     log.add(minute(7), backfilled);
     log.check(8, "10 pending");

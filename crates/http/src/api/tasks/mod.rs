@@ -168,7 +168,8 @@ pub(crate) async fn update(call: Call, body: Content) -> HandlerResult {
     let caller = call.writer(Some(node))?;
     let checked = call.service.task_service().check_replacement(&caller, id, node).await?;
     let expected = expected_version(&call, &caller, id).await?;
-    let task = call.service.task_service().update_task(&caller, id, expected, checked).await?;
+    let task = call.service.task_service().update_task(&caller, id, expected, checked).await;
+    let task = task.map_err(|error| error.pointing_into(node))?;
     Ok(task_response(HttpResponse::Ok(), task))
 }
 

@@ -1,0 +1,70 @@
+//! Puts the steps of a workflow in dependency order.
+//!
+//! Invariant: the order depends only on the graph, never on the order of keys in the document. JSON tools
+//! reorder keys, and a task that is exported and applied again must stay unchanged.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use escapement_domain::workflow::Step;
+
+/// Sorts steps by their longest path from a step without needs, and then by name. Every need must be one of
+/// the steps.
+///
+/// # Errors
+/// A cycle: names of which each needs the next, and the last equals the first.
+pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
+    let mut waiting: BTreeMap<String, Step> =
+        steps.into_iter().map(|step| (step.name.clone(), step)).collect();
+    let mut unmet: BTreeMap<String, BTreeSet<String>> =
+        waiting.iter().map(|(name, step)| (name.clone(), step.needs.iter().cloned().collect())).collect();
+    let mut sorted = Vec::with_capacity(waiting.len());
+    while !unmet.is_empty() {
+        let ready: Vec<String> =
+            unmet.iter().filter(|(_, needs)| needs.is_empty()).map(|(name, _)| name.clone()).collect();
+        if ready.is_empty() {
+            return Err(cycle(&unmet));
+        }
+        for name in &ready {
+            unmet.remove(name);
+            for needs in unmet.values_mut() {
+                needs.remove(name);
+            }
+            sorted.extend(waiting.remove(name));
+        }
+    }
+    Ok(sorted)
+}
+
+/// Every remaining step needs another remaining one, so following needs returns to a step.
+fn cycle(unmet: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
+    let mut path: Vec<String> = Vec::new();
+    let mut next = unmet.keys().next();
+    while let Some(name) = next {
+        let seen = path.iter().position(|earlier| earlier == name);
+        path.push(name.clone());
+        if let Some(start) = seen {
+            return path.split_off(start);
+        }
+        next = unmet.get(name).and_then(BTreeSet::first);
+    }
+    path
+}
+
+/// The names of the ancestors of each step, for steps in dependency order.
+pub(super) fn ancestors(steps: &[Step]) -> BTreeMap<&str, BTreeSet<&str>> {
+    let mut positions: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut flags: Vec<Vec<bool>> = Vec::with_capacity(steps.len());
+    for step in steps {
+        let mut own = vec![false; steps.len()];
+        for need in step.needs.iter().filter_map(|need| positions.get(need.as_str())) {
+            own.iter_mut().zip(&flags[*need]).for_each(|(own, inherited)| *own |= inherited);
+            own[*need] = true;
+        }
+        positions.insert(&step.name, flags.len());
+        flags.push(own);
+    }
+    let names = |flags: Vec<bool>| {
+        steps.iter().zip(flags).filter(|(_, is_set)| *is_set).map(|(step, _)| step.name.as_str()).collect()
+    };
+    steps.iter().map(|step| step.name.as_str()).zip(flags.into_iter().map(names)).collect()
+}

@@ -1,0 +1,324 @@
+//! The steps of a workflow: schema, serialization and validation of each step.
+//!
+//! Does not contain: the order of steps (see `step_order`), or checks that need other fields of the task (see
+//! `step_references`).
+
+use std::collections::BTreeMap;
+
+use escapement_domain::codec::Since;
+use escapement_domain::json::{self, Json};
+use escapement_domain::limits::{
+    MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
+};
+use escapement_domain::task::action::Action as DomainAction;
+use escapement_domain::timestamp::Span;
+use escapement_domain::workflow::{self as domain, Axis, Matrix, StepWork, When};
+use escapement_formats::json::{
+    Field, Fields, Node, Shape, ValidationErrors, escaped, raw, read, request_body, shown,
+};
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::action::{self, Action};
+use super::enums::StepWhen;
+use super::policies::Retry;
+use super::{ValidationContext, inputs, names, step_order};
+
+/// Maximum length of the name of a step or of an axis, in bytes.
+const STEP_NAME_BYTES_MAX: usize = 64;
+/// Maximum number of axes of one matrix.
+const AXES_MAX: usize = 16;
+const AXIS_EXPECTED: &str =
+    "expected a list, or a reference to one such as `{{steps.plan.result.shards}}` or `{{parameters.hosts}}`";
+
+/// One step of a workflow. It has either `action` or `approval`.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct WorkflowStep {
+    /// The steps that must end first.
+    #[serde(default)]
+    needs: Vec<String>,
+    /// Which outcomes of those steps make it run. Default: `succeeded`.
+    #[schema(required = false)]
+    when: StepWhen,
+    /// It runs only if each JSON Pointer leads to the given value. Pointers begin with `/parameters`, `/steps`,
+    /// `/event` or `/tasks`.
+    #[serde(rename = "if", default)]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
+    condition: BTreeMap<String, Option<Box<RawValue>>>,
+    /// It runs once for each combination of the values of these axes. An axis is a list, or a reference to one
+    /// such as `{{steps.plan.result.shards}}`.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
+    matrix: BTreeMap<String, Option<Box<RawValue>>>,
+    /// How many items of its matrix may be open at once. Default: 1000.
+    #[schema(minimum = 1, maximum = 1000)]
+    max_parallel: Option<u32>,
+    /// How long one attempt may take. Default: that of the task.
+    timeout: Option<String>,
+    /// How failed attempts are retried. Default: that of the task.
+    retry: Option<Retry>,
+    /// Shares of pools that the step, or each item of its matrix, holds while it runs.
+    #[serde(default)]
+    resources: BTreeMap<String, u32>,
+    /// What it does: any action except a workflow.
+    #[schema(no_recursion)]
+    action: Option<Action>,
+    /// Makes it wait for a person instead of running an action.
+    approval: Option<StepApproval>,
+}
+
+request_body! {
+    /// Who may approve a step, and for how long.
+    #[derive(Debug, ToSchema)]
+    pub(crate) struct StepApproval("an approval") for domain::Approval {
+        /// The role that the approver needs. Default: anyone who may operate the task.
+        role: Option<String> = optional(read::line(NAME_BYTES_MAX)),
+        /// Whether those who started or retried the run may not approve.
+        not_requester: bool = optional(Field::boolean) or false,
+        /// The step times out if nobody has decided after this long. Default: never.
+        expires: Option<Span> as Option<String> = optional(read::span(Span(1)..=SPAN_MAX)),
+    }
+}
+
+/// Steps by name, which serialize as an object in dependency order.
+#[derive(Debug)]
+pub(crate) struct OrderedSteps(Vec<(String, WorkflowStep)>);
+
+impl Serialize for OrderedSteps {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, step)| (name, step)))
+    }
+}
+
+impl From<Vec<domain::Step>> for OrderedSteps {
+    fn from(steps: Vec<domain::Step>) -> Self {
+        Self(steps.into_iter().map(|step| (step.name.clone(), step.into())).collect())
+    }
+}
+
+impl From<domain::Step> for WorkflowStep {
+    fn from(step: domain::Step) -> Self {
+        let (action, approval) = match step.work {
+            StepWork::Action(action) => (Some(action.into()), None),
+            StepWork::Approval(approval) => (None, Some(approval.into())),
+        };
+        Self {
+            needs: step.needs,
+            when: StepWhen(step.when),
+            condition: step.condition.into_iter().map(|(pointer, value)| (pointer, raw(&value))).collect(),
+            matrix: step.matrix.into_iter().map(|(name, axis)| (name, written_axis(&axis))).collect(),
+            max_parallel: step.max_parallel,
+            timeout: step.timeout.map(|timeout| timeout.to_string()),
+            retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
+            resources: step.resources,
+            action,
+            approval,
+        }
+    }
+}
+
+fn written_axis(axis: &Axis) -> Option<Box<RawValue>> {
+    match axis {
+        Axis::Values(list) => raw(list),
+        Axis::From(pointer) => {
+            let path = json::steps(pointer)?.join(".");
+            serde_json::value::to_raw_value(&format!("{{{{{path}}}}}")).ok()
+        }
+    }
+}
+
+/// Where a task's document has its steps: `/steps` in the short form, and otherwise `/action/steps`.
+#[must_use]
+pub fn steps_pointer(task: Node<'_>) -> &'static str {
+    let is_short = task.field("steps").is_some_and(|steps| steps.shape() != Shape::Null);
+    if is_short { "/steps" } else { "/action/steps" }
+}
+
+/// The actions that workers run, each with its JSON Pointer in the task's document as responses have it.
+pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &DomainAction)> {
+    let own = Some(action).filter(|own| !matches!(own, DomainAction::Workflow { .. }));
+    let steps = action.steps().iter();
+    let steps =
+        steps.filter_map(|step| Some((format!("/action/steps/{}/action", step.name), step.action()?)));
+    own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
+}
+
+/// Reads a map of steps. Returns `None` if any is invalid.
+pub(super) fn read(
+    field: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<DomainAction> {
+    let entries = field.entries_up_to(WORKFLOW_STEPS_MAX, "steps", errors)?;
+    if entries.is_empty() {
+        errors.add(&field.pointer, "a workflow needs at least one step");
+        return None;
+    }
+    let before = errors.len();
+    let known: Vec<&str> = entries.iter().map(|(name, _)| name.as_str()).collect();
+    let steps: Vec<domain::Step> =
+        entries.iter().filter_map(|(name, field)| step(name, field, &known, context, errors)).collect();
+    if errors.len() > before {
+        return None;
+    }
+    match step_order::sorted(steps) {
+        Ok(steps) => Some(DomainAction::Workflow { steps, since: Since }),
+        Err(cycle) => {
+            let place = format!("{}/{}/needs", field.pointer, cycle.first()?);
+            errors.add(place, format!("the steps form a cycle: {}", cycle.join(" needs ")));
+            None
+        }
+    }
+}
+
+fn step(
+    name: &str,
+    field: &Field<'_>,
+    known: &[&str],
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<domain::Step> {
+    check_name("a step", name, field, errors);
+    let mut fields = field.object(errors)?;
+    let before = errors.len();
+    let needs = fields.read("needs", errors, |field, errors| needs(field, known, errors)).unwrap_or_default();
+    let has_no_needs = needs.is_empty() && errors.len() == before;
+    let when = fields.read("when", errors, Field::word).unwrap_or_default();
+    if when == When::Failed && has_no_needs {
+        let detail = "with `when: failed` and no `needs`, the step would never run; list the steps to watch in `needs`";
+        errors.add(field.pointer_to("when"), detail);
+    }
+    let condition = fields.read("if", errors, inputs::filter).unwrap_or_default();
+    let before = errors.len();
+    let matrix = fields.read("matrix", errors, matrix).unwrap_or_default();
+    let has_no_matrix = matrix.is_empty() && errors.len() == before;
+    let max_parallel = fields.read("max_parallel", errors, read::integer(1..=MATRIX_PARALLEL_MAX));
+    if max_parallel.is_some() && has_no_matrix {
+        errors.add(field.pointer_to("max_parallel"), "`max_parallel` is only allowed with `matrix`");
+    }
+    let timeout = fields.read("timeout", errors, read::span(Span(1)..=TIMEOUT_MAX));
+    let retry = fields.read("retry", errors, Retry::read);
+    let resources = fields.read("resources", errors, names::resources).unwrap_or_default();
+    let work = work(field, &mut fields, context, errors);
+    fields.finish("a step", errors);
+    let step = domain::Step {
+        name: name.to_owned(),
+        work: work?,
+        needs,
+        when,
+        condition: condition.into_iter().map(|(pointer, value)| (pointer, canonical(value))).collect(),
+        matrix,
+        max_parallel,
+        timeout,
+        retry: retry.as_ref().map(Retry::backoff),
+        max_losses: retry.as_ref().and_then(Retry::stored_max_losses),
+        retry_on: retry.and_then(|retry| retry.retry_on),
+        resources,
+    };
+    check_approval(&step, field, errors);
+    Some(step)
+}
+
+/// Sorts the keys, so that a definition does not depend on the client that sent it.
+fn canonical(text: String) -> String {
+    escapement_formats::json::parse(text.as_bytes()).map(Node::canonical).unwrap_or(text)
+}
+
+fn check_name(what: &str, name: &str, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    if !(1..=STEP_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+        let allowed = format!("1 to {STEP_NAME_BYTES_MAX} ASCII letters, digits, `-` or `_`");
+        errors.add(&field.pointer, format!("the name of {what} must have {allowed}"));
+    }
+}
+
+fn needs(field: &Field<'_>, known: &[&str], errors: &mut ValidationErrors) -> Option<Vec<String>> {
+    let mut needs = Vec::new();
+    for element in field.elements_up_to(WORKFLOW_STEPS_MAX, "steps", errors)? {
+        let Some(name) = element.string(errors) else { continue };
+        if !known.contains(&name.as_str()) {
+            // A suggestion costs a comparison with every step, so the first mistake is enough.
+            element.unknown(&name, "a step of this workflow", known, errors);
+            return None;
+        }
+        if needs.contains(&name) {
+            errors.add(&element.pointer, format!("`{}` is listed twice", shown(&name)));
+        }
+        needs.push(name);
+    }
+    Some(needs)
+}
+
+fn work(
+    step: &Field<'_>,
+    fields: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<StepWork> {
+    match (fields.take("action"), fields.take("approval")) {
+        (Some(action), None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
+        (None, Some(approval)) => Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into())),
+        (Some(_), Some(approval)) => {
+            let detail =
+                "a step has either `action` or `approval`; make the approval a step that this one needs";
+            errors.add(&approval.pointer, detail);
+            None
+        }
+        (None, None) => {
+            errors.add(step.pointer_to("action"), "a step requires `action` or `approval`");
+            None
+        }
+    }
+}
+
+/// Refuses the fields that only apply to an action.
+fn check_approval(step: &domain::Step, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let fields = [
+        ("matrix", !step.matrix.is_empty(), "leave it out"),
+        ("timeout", step.timeout.is_some(), "use `approval.expires`"),
+        ("retry", step.retry.is_some(), "leave it out"),
+        ("resources", !step.resources.is_empty(), "put them on the workflow to hold them while it waits"),
+    ];
+    for (name, is_set, advice) in fields {
+        if is_set && step.approval().is_some() {
+            errors.add(field.pointer_to(name), format!("an approval cannot have `{name}`; {advice}"));
+        }
+    }
+}
+
+fn matrix(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, Axis>> {
+    let mut axes = BTreeMap::new();
+    for (name, values) in field.entries_up_to(AXES_MAX, "axes", errors)? {
+        check_name("an axis", &name, &values, errors);
+        axes.extend(axis(&values, errors).map(|axis| (name, axis)));
+    }
+    let mut listed = axes.clone();
+    listed.retain(|_, axis| matches!(axis, Axis::Values(_)));
+    if let Err(error) = Matrix::of(&listed, &Json::null()) {
+        errors.add(&field.pointer, error.to_string());
+    }
+    Some(axes)
+}
+
+fn axis(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Axis> {
+    if field.element_count() > 0 {
+        return Some(Axis::Values(field.node.canonical()));
+    }
+    let pointer = field.node.string().as_deref().and_then(pointer_of_reference);
+    if pointer.is_none() {
+        let is_empty = field.node.shape() == Shape::List;
+        errors.add(&field.pointer, if is_empty { "an axis needs at least one value" } else { AXIS_EXPECTED });
+    }
+    pointer.map(Axis::From)
+}
+
+/// Turns `{{steps.plan.result}}` into `/steps/plan/result`.
+fn pointer_of_reference(text: &str) -> Option<String> {
+    let path = text.strip_prefix("{{")?.strip_suffix("}}")?.trim();
+    let is_plain = |char: char| !char.is_whitespace() && !char.is_control() && !matches!(char, '{' | '}');
+    let is_valid = path.len() < POINTER_BYTES_MAX
+        && (path.starts_with("steps.") || path.starts_with("parameters."))
+        && path.split('.').all(|part| !part.is_empty() && part.chars().all(is_plain));
+    is_valid.then(|| path.split('.').flat_map(|part| ["/".to_owned(), escaped(part)]).collect())
+}

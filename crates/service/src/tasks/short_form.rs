@@ -1,0 +1,41 @@
+//! Makes validation errors point into a document that has `steps` instead of `action`.
+//!
+//! The checks of the service only see the definition, so their pointers have the long form `/action/steps/…`.
+
+use escapement_documents::tasks::steps_pointer;
+use escapement_domain::json;
+use escapement_formats::json::{Node, ValidationError};
+
+use crate::error::ServiceError;
+
+const LONG_FORM: &str = "/action/steps";
+
+/// Rewrites the pointers of errors about `document`, whose own pointer is `place`. It is a task, or contains
+/// tasks.
+pub fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError]) {
+    for error in errors {
+        let within = error.pointer.strip_prefix(place).and_then(|within| within.split_once(LONG_FORM));
+        let Some((to_task, rest)) = within else { continue };
+        if let Some(task) = node_at(document, to_task) {
+            error.pointer = format!("{place}{to_task}{}{rest}", steps_pointer(task));
+        }
+    }
+}
+
+fn node_at<'a>(document: Node<'a>, pointer: &str) -> Option<Node<'a>> {
+    json::steps(pointer)?.iter().try_fold(document, |node, key| match node.elements() {
+        Some(elements) => elements.get(key.parse::<usize>().ok()?).copied(),
+        None => node.field(key),
+    })
+}
+
+impl ServiceError {
+    /// Rewrites the pointers of validation errors to those of the request's body.
+    #[must_use]
+    pub fn pointing_into(mut self, body: Node<'_>) -> Self {
+        if let Self::Invalid { faults } = &mut self {
+            point_into(body, "", faults);
+        }
+        self
+    }
+}
