@@ -1,8 +1,10 @@
 //! The actors' external dependencies, as traits that a simulation can replace.
 
+mod artifacts;
 mod files;
 mod storage;
 
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -13,6 +15,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::response::CommandResponse;
+use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::{Span, Timestamp};
 use futures::future::BoxFuture;
@@ -22,6 +25,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
 
+pub use artifacts::{
+    ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter,
+};
 pub use files::{Cipher, FileJob, Files};
 pub use storage::{Storage, Tree, Write};
 
@@ -77,7 +83,7 @@ pub struct DiskUse {
     pub event_log: u64,
     /// The read models.
     pub read_models: u64,
-    /// Attempt output.
+    /// Attempt output and artifacts.
     pub output: u64,
 }
 
@@ -118,6 +124,10 @@ pub struct AttemptOrder {
     pub action: Action,
     /// Whether the task has inputs but the execution has no cause to take them from.
     pub without_cause: bool,
+    /// The values that the action may refer to; `None` unless its task has parameters or steps.
+    pub values: Option<Arc<AttemptValues>>,
+    /// Bytes of the result that the attempt may return.
+    pub result_bytes_max: usize,
     /// How long the attempt may take.
     pub timeout: Span,
     /// Identifies the request that caused this work.
@@ -240,7 +250,7 @@ pub trait Executor: Send + Sync + 'static {
     fn run(
         &self,
         order: AttemptOrder,
-        output: std::sync::Arc<dyn OutputSink>,
+        output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished>;
 }
@@ -248,11 +258,11 @@ pub trait Executor: Send + Sync + 'static {
 /// The executors of a node by the kind of their action.
 pub struct Executors {
     /// Runs [`Action::Http`].
-    pub http: std::sync::Arc<dyn Executor>,
+    pub http: Arc<dyn Executor>,
     /// Runs [`Action::Process`].
-    pub process: std::sync::Arc<dyn Executor>,
+    pub process: Arc<dyn Executor>,
     /// Runs [`Action::Builtin`].
-    pub builtin: std::sync::Arc<dyn Executor>,
+    pub builtin: Arc<dyn Executor>,
 }
 
 impl fmt::Debug for Executors {
@@ -341,7 +351,7 @@ pub trait History: Send + Sync + 'static {
 /// Stores the output of attempts run on this node.
 pub trait OutputStore: Send + Sync + 'static {
     /// Opens the output sink of one attempt.
-    fn sink(&self, tenant: TenantId, execution: ExecutionId, attempt: u32) -> std::sync::Arc<dyn OutputSink>;
+    fn sink(&self, tenant: TenantId, execution: ExecutionId, attempt: u32) -> Arc<dyn OutputSink>;
 }
 
 /// Observes the actors, for metrics. Called on the actors' thread, so it must be fast and must not call back.

@@ -155,6 +155,8 @@ pub struct ExecutionConfig {
     pub route: Route,
     /// How long captured output is kept.
     pub keep_output: Duration,
+    /// How long artifacts are kept.
+    pub keep_artifacts: Duration,
     /// How long finished executions are kept.
     pub keep_executions: Duration,
     /// How long a node may run attempts without reaching a leader.

@@ -272,6 +272,7 @@ fn execution(
         egress: EgressRule::new(ranges),
         route,
         keep_output,
+        keep_artifacts: reader.duration("keep_artifacts", DAY * 7, keep, &within),
         keep_executions,
         lease: lease(&mut reader, raft.election_max),
         stop_timeout: reader.duration(
@@ -321,6 +322,11 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
         users: users(reader),
         output_bytes: usize::try_from(output_bytes).unwrap_or(OUTPUT_BYTES),
         output_bytes_max: usize::try_from(output_bytes_max).unwrap_or(OUTPUT_BYTES_MAX),
+        artifact_bytes: reader.number(
+            "artifact_bytes",
+            ProcessRules::default().artifact_bytes,
+            1 << 10..=1 << 40,
+        ),
     }
 }
 

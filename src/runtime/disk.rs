@@ -15,7 +15,7 @@ const RAFT_LOG: &str = "raft-log";
 const SNAPSHOTS: &str = "snapshots";
 const EVENT_LOG: &str = "events";
 const READ_MODELS: [&str; 2] = ["store", "store.damaged"];
-const OUTPUT: &str = "output";
+const OUTPUT: [&str; 2] = ["output", "artifacts"];
 /// Interval between measurements, which may walk many files.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// The unit of `st_blocks` (stat(2)) on every file system.
@@ -58,7 +58,7 @@ impl DataDisk {
             snapshots: taken(SNAPSHOTS),
             event_log: taken(EVENT_LOG),
             read_models: READ_MODELS.into_iter().map(taken).sum(),
-            output: taken(OUTPUT),
+            output: OUTPUT.into_iter().map(taken).sum(),
         };
         *self.used.lock() = used;
         used
@@ -107,7 +107,8 @@ mod tests {
             ("store/blobs/7", 200_000),
             ("snapshots/2", 300_000),
             ("events/1", 400_000),
-            ("output/1", 500_000),
+            ("output/1", 250_000),
+            ("artifacts/1", 250_000),
         ];
         for (file, bytes) in files {
             let path = place.path().join(file);
@@ -117,8 +118,7 @@ mod tests {
         let used = disk.measure();
         assert_eq!(disk.used(), used);
         let found = [used.raft_log, used.read_models, used.snapshots, used.event_log, used.output];
-        for (found, (_, written)) in found.into_iter().zip(files) {
-            let written = u64::try_from(written).expect("small");
+        for (found, written) in found.into_iter().zip([100_000, 200_000, 300_000, 400_000, 500_000]) {
             assert!((written..written + 50_000).contains(&found), "{used:?}");
         }
         let Space { size, free } = disk.space().expect("space");

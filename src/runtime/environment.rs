@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{Clock, Entropy, Executor, Executors};
+use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_actors::projection::{Projections, Pruned};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, ProcessPolicy, executors};
 use escapement_node::assembly::NodeEnvironment;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::{Keys, Vault};
+use escapement_service::executions::artifact_exchange::artifact_exchange;
 use escapement_service::notifications::{MailServer, ProblemLink, Sender};
 use escapement_service::{Service, id_token_source, secret_guard, secret_source};
 use escapement_telemetry::{Metrics, Spans, TracedExecutor};
@@ -18,7 +19,6 @@ use rustix::process::geteuid;
 
 use super::backups::backups;
 use super::builtin_guard::BuiltinGuard;
-use super::disk::DataDisk;
 use super::observer::MetricsObserver;
 use super::reloading::Reloader;
 use super::reports::reports;
@@ -30,6 +30,12 @@ pub(super) struct Credentials<'a> {
     pub(super) keys: &'a Keys,
     pub(super) vault: Vault,
     pub(super) mail: Option<MailServer>,
+}
+
+/// The parts of a node that use its disk directly.
+pub(super) struct NodeDisk {
+    pub(super) disk_space: Arc<DiskSpaceWatch>,
+    pub(super) artifacts: Arc<dyn ArtifactStore>,
 }
 
 /// Where a node reports its metrics and trace spans.
@@ -44,7 +50,7 @@ pub(super) fn build_environment(
     node_config: &NodeConfig,
     Credentials { keys, vault, mail }: Credentials<'_>,
     Telemetry { metrics, spans }: Telemetry<'_>,
-    disk: Arc<DataDisk>,
+    NodeDisk { disk_space, artifacts }: NodeDisk,
     machine: Arc<Machine>,
     reloader: Option<Arc<Reloader>>,
 ) -> NodeEnvironment {
@@ -75,6 +81,7 @@ pub(super) fn build_environment(
         secrets,
         secret_guard: secret_guard(machine.clone()),
         id_tokens,
+        artifacts: None,
     };
     let retention = Retention::of(&execution);
     let slots = execution.slots;
@@ -86,6 +93,7 @@ pub(super) fn build_environment(
     let backup_vault = vault.clone();
     let backup_entropy = entropy.clone();
     let keys = keys.clone();
+    let store = artifacts.clone();
     let make = move |projections: &Projections, service: &Service| -> Result<Executors, String> {
         let backups = backups(
             cluster,
@@ -96,6 +104,8 @@ pub(super) fn build_environment(
             backup_entropy,
         );
         let housekeeping = housekeeping(machine, projections.clone(), executor_clock.clone(), retention);
+        let options =
+            ExecutorOptions { artifacts: Some(artifact_exchange(service.clone(), store)), ..options };
         let (executors, runner) =
             executors(options, &executor_clock, housekeeping, backups, reports(service.clone()))
                 .map_err(|error| error.to_string())?;
@@ -104,13 +114,13 @@ pub(super) fn build_environment(
         let builtin = Arc::new(BuiltinGuard { executor: executors.builtin, service: service.clone(), keys });
         Ok(traced(Executors { builtin, ..executors }, &executor_spans, &executor_clock))
     };
-    let disk_space = DiskSpaceWatch::new(disk, clock.clone(), config.storage.reserve_bytes);
     NodeEnvironment {
         clock,
         entropy,
         callbacks,
         room: disk_space,
         executors: Box::new(make),
+        artifacts: Some(artifacts),
         slots,
         offers: offers(&execution),
         rules,

@@ -4,6 +4,7 @@
 
 mod address_update;
 mod allocator;
+mod artifacts;
 mod backups;
 mod builtin_guard;
 mod certificates;

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 /// The entries that a node creates in its data directory.
-const NODE_FILES: [&str; 20] = [
+const NODE_FILES: [&str; 21] = [
     "LOCK",
     "identity",
     "raft-log",
@@ -22,6 +22,7 @@ const NODE_FILES: [&str; 20] = [
     "store",
     "store.damaged",
     "output",
+    "artifacts",
     "work",
     "jwt.key",
     "master.key",

@@ -35,9 +35,9 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::address_update::announce_address;
+use super::artifacts::{ArtifactUpkeep, open_disk};
 use super::certificates::Certificates;
 use super::cluster_log::log_cluster_changes;
-use super::disk::DataDisk;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
 use super::keys::{data_keys, watch_token_keys};
@@ -269,8 +269,7 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
     let (transport, formation) =
         peers(&config, &node_config, &tls, &directory, membership, log_runtime).await?;
     let mail = config.load_mail_server()?;
-    let disk = DataDisk::watch(&node_config.data, metrics.clone())
-        .map_err(system("cannot start the disk monitor"))?;
+    let (disk, artifacts) = open_disk(&config, &node_config, data_keys.clone(), &vault, &metrics)?;
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
     log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
     let credentials = Credentials { keys: &keys, vault, mail };
@@ -313,6 +312,7 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
         escapement_http::serve(listener, node.service.clone(), keys.clone(), metrics.clone(), options)?;
     let certificates = Certificates::watch(tls, server.control());
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone());
+    actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run());
     if let Some(reloader) = reloader {
         reloader.follow(&node, keys, server.control(), certificates);
     }

@@ -13,6 +13,7 @@
 //! Descendants outside the program's group survive only if the guardian itself is killed. The node then kills
 //! the group.
 
+mod collect;
 mod descendants;
 mod group;
 mod memory;
@@ -21,6 +22,7 @@ mod starter;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::Shutdown;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
@@ -33,7 +35,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
+use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
 use rustix::fs::{Mode, OFlags};
@@ -44,6 +46,8 @@ use serde::{Deserialize, Serialize};
 use super::removal::remove;
 use super::user::RunAs;
 use super::{descriptors, umask};
+use collect::WorkingDirectory;
+pub(crate) use collect::{Collected, Wanted};
 use descendants::{ProcessTree, await_end, await_others, running};
 use group::Group;
 
@@ -87,6 +91,8 @@ pub(crate) struct Launch {
     pub(crate) chosen_directory: Option<PathBuf>,
     /// Fallback timeout, for a node that is alive but never sends a stop request.
     pub(crate) last_resort_ms: u64,
+    /// The files to send after the final message, if any.
+    pub(crate) wanted: Option<Wanted>,
 }
 
 impl Launch {
@@ -102,6 +108,11 @@ impl Launch {
     /// Where the program may write its result.
     pub(crate) fn result(directory: &Path) -> PathBuf {
         directory.join("result")
+    }
+
+    /// Where a step finds the artifacts of earlier steps.
+    pub(crate) fn artifacts(directory: &Path) -> PathBuf {
+        directory.join("artifacts")
     }
 
     /// The file where the starter writes why it could not execute the program.
@@ -155,6 +166,13 @@ pub(crate) enum GuardianMessage {
     MemoryExceeded(u64),
 }
 
+impl GuardianMessage {
+    /// Whether the program ran and none of its processes remains, so that its artifacts follow.
+    pub(crate) fn is_exit(&self) -> bool {
+        matches!(self, Self::Exited(_) | Self::Killed(_) | Self::MemoryExceeded(_))
+    }
+}
+
 /// Runs as a guardian or starter. The command line calls this first thing for [`LAUNCH_PROCESS`], with the
 /// remaining arguments.
 pub fn launch_process(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
@@ -194,16 +212,32 @@ fn guard() -> ExitCode {
     // Without a cgroup, the guardian polls memory usage itself.
     let group = launch.memory_group.as_deref().zip(launch.limits.memory);
     let group = group.and_then(|(path, memory)| Group::create(path, memory).ok());
+    let collection = launch.wanted.as_ref().map(|wanted| (wanted, WorkingDirectory::open(&launch)));
     let last = match begun.and_then(|()| spawn_program(&launch, group.as_ref())) {
         Ok(child) => supervise(&launch, group.as_ref(), child, from_node, &mut to_node)
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
-    // The node reports anything that cannot be removed.
-    let _ = remove(&launch.directory);
-    // This fails only if the node is gone.
-    let _ = send_message(&mut to_node, &last);
+    // Sending fails only if the node is gone, and the node reports anything that cannot be removed.
+    if let Some((wanted, directory)) = collection.filter(|_| last.is_exit()) {
+        let _ = close_output();
+        let _ = send_message(&mut to_node, &last)
+            .and_then(|()| directory.send(wanted, launch.run_as, &mut to_node));
+        // The node need not wait for the removal to find out that a file broke off.
+        let _ = to_node.shutdown(Shutdown::Write);
+        let _ = remove(&launch.directory);
+    } else {
+        let _ = remove(&launch.directory);
+        let _ = send_message(&mut to_node, &last);
+    }
     ExitCode::SUCCESS
+}
+
+/// Closes this process's ends of the output pipes. The node reads them to their end before it receives files.
+fn close_output() -> io::Result<()> {
+    let null = std::fs::OpenOptions::new().write(true).open("/dev/null")?;
+    nix::unistd::dup2_stdout(&null)?;
+    Ok(nix::unistd::dup2_stderr(&null)?)
 }
 
 fn send_message(node: &mut UnixStream, message: &GuardianMessage) -> io::Result<()> {
@@ -354,7 +388,7 @@ fn read_program_file(launch: &Launch, path: &Path) -> Option<String> {
         return None;
     }
     let mut bytes = Vec::new();
-    file.take(FAILED_ITEMS_BYTES_MAX as u64 * 2).read_to_end(&mut bytes).ok()?;
+    file.take(STEP_RESULTS_BYTES_MAX as u64 * 2).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 

@@ -8,6 +8,7 @@
 //! has [`GRACE_AT_TIMEOUT`] on timeout and [`GRACE_ON_CANCEL`] on cancellation. Then its whole process tree
 //! is killed.
 
+mod artifacts;
 mod end;
 mod environment;
 mod pattern;
@@ -18,17 +19,17 @@ use std::num::NonZero;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{
-    AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
+    ArtifactWriter, AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::task::action::{Action, ProcessAction};
-use escapement_domain::timestamp::Span;
 use escapement_security::reloadable::Reloadable;
-use futures::future::BoxFuture;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::UnixStream;
@@ -38,16 +39,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
-use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Limits, Stop};
+use super::junit::ReportReader;
+use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Limits, Stop, Wanted};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
 use super::users::Identity;
 use super::{ExecutorError, descriptors, failed, failure, items, umask};
+pub use artifacts::{ArtifactExchange, InputArtifact};
+use artifacts::{Receiver, fetch_inputs};
 use end::{Stopped, end};
 use environment::{chosen_directory, environment};
 pub use pattern::ArtifactPattern;
+pub(crate) use pattern::Positions;
 pub(super) use rules::ResolvedRules;
 
 /// Grace period after the SIGTERM on timeout.
@@ -56,6 +61,9 @@ const GRACE_AT_TIMEOUT: Duration = Duration::from_secs(2);
 const GRACE_ON_CANCEL: Duration = Duration::from_secs(10);
 /// Extra time for the guardian before it is killed itself.
 const GUARDIAN_MARGIN: Duration = Duration::from_secs(5);
+/// How long artifacts may still be stored after the timeout, or after the end of a cancelled program. With the
+/// grace periods above, it is shorter than the time after which the dispatcher abandons an attempt.
+const GRACE_FOR_ARTIFACTS: Duration = Duration::from_secs(12);
 /// Maximum concurrent program starts per CPU. A thousand simultaneous starts would starve the node until it
 /// lost its lease, and all the attempts with it.
 const STARTING_PER_PROCESSOR: usize = 2;
@@ -88,6 +96,7 @@ struct Inner {
     work: PathBuf,
     launcher: LauncherCommand,
     clock: Arc<dyn Clock>,
+    exchange: OnceLock<Arc<dyn ArtifactExchange>>,
 }
 
 impl std::fmt::Debug for ProcessExecutor {
@@ -116,7 +125,13 @@ impl ProcessExecutor {
         let rules = Reloadable::new(ResolvedRules::new(rules, &work)?);
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let starting = Arc::new(Semaphore::new(processors * STARTING_PER_PROCESSOR));
-        Ok(Self(Arc::new(Inner { rules, groups: Cgroups::take_over(), starting, work, launcher, clock })))
+        let (groups, exchange) = (Cgroups::take_over(), OnceLock::new());
+        Ok(Self(Arc::new(Inner { rules, groups, starting, work, launcher, clock, exchange })))
+    }
+
+    /// Lets programs keep artifacts and read those of earlier steps. Only the first call has an effect.
+    pub(crate) fn use_exchange(&self, exchange: Arc<dyn ArtifactExchange>) {
+        self.0.exchange.get_or_init(|| exchange);
     }
 
     /// Validates new rules against this machine.
@@ -204,37 +219,107 @@ impl MaskingExecutor for ProcessExecutor {
             };
             let attempt = format!("{}-{}-{}", order.execution, order.attempt, order.fencing_token);
             let directory = inner.work.join(attempt);
-            let queued_at = inner.clock.monotonic();
-            let start_permit = tokio::select! {
-                biased;
-                () = cancel.cancelled() => {
-                    transcript.system("cancelled before the program was started");
-                    return AttemptEnd::NotStarted.into();
-                }
-                start_permit = Arc::clone(&inner.starting).acquire_owned() => start_permit.ok(),
-                () = tokio::time::sleep(order.timeout.into()) => {
-                    transcript.system(format!("not started within {}: too many programs are starting at once", order.timeout));
-                    return AttemptEnd::overran(order.timeout).into();
-                }
-            };
-            // Waiting for a start permit counts toward the timeout.
-            let waited = inner.clock.monotonic().saturating_sub(queued_at);
-            let left = Duration::from(order.timeout).saturating_sub(waited);
-            let end = match Attempt::begin(&inner, &order, action, identity, &directory, start_permit, left)
-                .await
-            {
-                Ok(attempt) => attempt.supervise(left, order.timeout, cancel, &transcript).await,
-                Err(error) => {
-                    let error = format!("cannot start the program's guardian process: {error}");
-                    refuse(FailureClass::Other, error).into()
-                }
-            };
-            // The guardian has removed it, unless it was killed.
+            let program = Program { order: &order, action, identity, directory: &directory, rules: &rules };
+            let mut prepared = DirectoryGuard(Some(&directory));
+            let end = inner.run(&program, &mut prepared, cancel, &transcript).await;
+            prepared.0 = None;
+            drop(prepared);
+            // The guardian has removed it, unless it was killed or never started.
             if directory.exists() {
                 remove_in_background(directory).await;
             }
             end
         })
+    }
+}
+
+/// A program that this node allows, with its user and the attempt's directory.
+struct Program<'a> {
+    order: &'a AttemptOrder,
+    action: &'a ProcessAction,
+    identity: &'a Identity,
+    directory: &'a Path,
+    rules: &'a ResolvedRules,
+}
+
+impl Program<'_> {
+    fn wanted(&self) -> Option<Wanted> {
+        let ProcessAction { artifacts, junit, .. } = self.action;
+        let bytes_max = self.rules.artifact_bytes;
+        (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
+            artifacts: artifacts.clone(),
+            junit: junit.clone(),
+            bytes_max,
+        })
+    }
+}
+
+impl Inner {
+    async fn run(
+        &self,
+        program: &Program<'_>,
+        prepared: &mut DirectoryGuard<'_>,
+        cancel: CancellationToken,
+        transcript: &Transcript,
+    ) -> Finished {
+        let timeout = program.order.timeout;
+        let refuse = |error: String| -> Finished {
+            transcript.system(error.clone());
+            failed(error).into()
+        };
+        let queued_at = self.clock.monotonic();
+        let mut has_inputs = false;
+        let ready = async {
+            let writer = self.prepare_artifacts(program).await?;
+            has_inputs = true;
+            Ok::<_, String>((writer, Arc::clone(&self.starting).acquire_owned().await.ok()))
+        };
+        let ready = tokio::select! {
+            biased;
+            () = cancel.cancelled() => {
+                transcript.system("cancelled before the program was started");
+                return AttemptEnd::NotStarted.into();
+            }
+            ready = ready => Some(ready),
+            () = tokio::time::sleep(timeout.into()) => None,
+        };
+        let (writer, start_permit) = match ready {
+            Some(Ok(ready)) => ready,
+            Some(Err(error)) => return refuse(error),
+            None => {
+                let reason = match has_inputs {
+                    true => "too many programs are starting at once",
+                    false => "the artifacts of earlier steps are still being fetched",
+                };
+                transcript.system(format!("not started within {timeout}: {reason}"));
+                return AttemptEnd::overran(timeout).into();
+            }
+        };
+        // Fetching artifacts and waiting for a start permit count toward the timeout.
+        let left = Duration::from(timeout).saturating_sub(self.clock.monotonic().saturating_sub(queued_at));
+        match Attempt::begin(self, program, start_permit, left).await {
+            Ok(attempt) => {
+                // The guardian is now responsible for the directory.
+                prepared.0 = None;
+                attempt.supervise(left, program.order, cancel, transcript, writer).await
+            }
+            Err(error) => refuse(format!("cannot start the program's guardian process: {error}")),
+        }
+    }
+
+    /// Fetches the artifacts of earlier steps, and returns the writer for the program's own if it keeps any.
+    async fn prepare_artifacts(
+        &self,
+        program: &Program<'_>,
+    ) -> Result<Option<Box<dyn ArtifactWriter>>, String> {
+        let exchange = self.exchange.get();
+        if let Some(exchange) = exchange.filter(|_| program.order.execution.is_step()) {
+            fetch_inputs(exchange, program.order, program.directory, program.identity.run_as).await?;
+        }
+        program
+            .wanted()
+            .map(|_| exchange.ok_or("this node cannot store artifacts")?.create(program.order))
+            .transpose()
     }
 }
 
@@ -250,7 +335,7 @@ struct Attempt {
     start_permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Removes a directory on drop, unless it was handed to the guardian.
+/// Removes a directory if the attempt is dropped before the guardian has taken it over.
 struct DirectoryGuard<'a>(Option<&'a Path>);
 
 impl Drop for DirectoryGuard<'_> {
@@ -265,14 +350,11 @@ impl Attempt {
     /// Starts the guardian and sends it the launch request.
     async fn begin(
         inner: &Inner,
-        order: &AttemptOrder,
-        action: &ProcessAction,
-        identity: &Identity,
-        directory: &Path,
+        program: &Program<'_>,
         start_permit: Option<OwnedSemaphorePermit>,
         left: Duration,
     ) -> io::Result<Self> {
-        let mut prepared = DirectoryGuard(Some(directory));
+        let Program { order, action, identity, directory, .. } = *program;
         let run = Launch::working_directory(directory);
         // Synchronous, because a background task would continue after this future is dropped.
         std::fs::create_dir_all(&run)?;
@@ -314,12 +396,11 @@ impl Attempt {
             memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
             directory: directory.to_path_buf(),
             last_resort_ms: millis(left.saturating_add(GRACE_AT_TIMEOUT + GUARDIAN_MARGIN)),
+            wanted: program.wanted(),
         };
         let mut line = serde_json::to_vec(&launch)?;
         line.push(b'\n');
         to_guardian.write_all(&line).await?;
-        // The guardian is now responsible for the directory.
-        prepared.0 = None;
         Ok(Self {
             guardian,
             to_guardian,
@@ -334,10 +415,13 @@ impl Attempt {
     async fn supervise(
         mut self,
         left: Duration,
-        timeout: Span,
+        order: &AttemptOrder,
         cancel: CancellationToken,
         transcript: &Transcript,
+        writer: Option<Box<dyn ArtifactWriter>>,
     ) -> Finished {
+        let AttemptOrder { timeout, result_bytes_max, .. } = *order;
+        let out_of_time = tokio::time::sleep(left.saturating_add(GRACE_FOR_ARTIFACTS));
         let pipes = (self.guardian.stdout.take(), self.guardian.stderr.take());
         let (Some(stdout), Some(stderr)) = pipes else {
             return failed("the program's output is not piped").into();
@@ -368,10 +452,10 @@ impl Attempt {
                     Some(GuardianMessage::Left(killed)) => transcript.system(leftovers_message(&killed)),
                     Some(GuardianMessage::Used(used)) => usage = Some(used),
                     Some(GuardianMessage::FailedItems(text)) => match parse_file(items::of_file, text, transcript) {
-                        Ok(items) => failed_items = items,
+                        Ok(items) => failed_items = Some(items),
                         Err(error) => transcript.system(format!("failed items not stored: {error}")),
                     },
-                    Some(GuardianMessage::Result(text)) => match parse_file(items::result_of_file, text, transcript) {
+                    Some(GuardianMessage::Result(text)) => match parse_file(|text| items::result_of_file(text, result_bytes_max), text, transcript) {
                         Ok(text) => result = Some(text),
                         Err(error) => transcript.system(format!("result not stored: {error}")),
                     },
@@ -393,14 +477,31 @@ impl Attempt {
         if last.is_none() {
             self.kill().await;
         }
+        let writer = writer.filter(|_| last.as_ref().is_some_and(GuardianMessage::is_exit));
         // No process holds the pipes any more, so they reach EOF soon.
         if !copied && tokio::time::timeout(GUARDIAN_MARGIN, copying).await.is_err() {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        // The guardian exits after its final message. Reap it so that no zombie remains.
-        let _ = tokio::time::timeout(GUARDIAN_MARGIN, self.guardian.wait()).await;
-        Finished { end: end(stopped, last, result, failed_items, transcript), usage, artifacts: Vec::new() }
+        let has_named_items = failed_items.is_some();
+        let mut finished = Finished { usage, ..end(stopped, last, result, failed_items.flatten(), transcript).into() };
+        if let Some(writer) = writer {
+            let reports = ReportReader::of(order, has_named_items, transcript.mask());
+            let cancelled = cancel.cancelled().then(|()| tokio::time::sleep(GRACE_FOR_ARTIFACTS));
+            let deadline = select(Box::pin(out_of_time), Box::pin(cancelled)).map(drop);
+            Receiver::new(writer, transcript, reports)
+                .receive(self.from_guardian.get_mut(), deadline, &mut finished)
+                .await;
+        }
+        self.reap().await;
+        finished
+    }
+
+    /// Waits for the guardian, which exits once it has sent everything or its socket is closed.
+    async fn reap(self) {
+        let Self { mut guardian, to_guardian, from_guardian, .. } = self;
+        drop((to_guardian, from_guardian));
+        let _ = tokio::time::timeout(GUARDIAN_MARGIN, guardian.wait()).await;
     }
 
     /// Receives the guardian's next message. Returns `None` if it exited without a final one.
@@ -454,7 +555,7 @@ impl Attempt {
 /// Parses a file that the program wrote. An error can quote a truncated part of the file, so it is derived
 /// from the masked text.
 fn parse_file<T>(
-    parse: fn(&str) -> Result<T, String>,
+    parse: impl Fn(&str) -> Result<T, String>,
     text: String,
     transcript: &Transcript,
 ) -> Result<T, String> {

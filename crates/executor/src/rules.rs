@@ -5,6 +5,9 @@ use escapement_formats::json::shown;
 
 use super::users::ProcessUsers;
 
+/// Default limit on the artifacts of an attempt, in bytes.
+const ARTIFACT_BYTES: u64 = 1 << 30;
+
 /// A node's rules for programs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessRules {
@@ -18,6 +21,8 @@ pub struct ProcessRules {
     pub output_bytes: usize,
     /// The largest output limit that a task may set.
     pub output_bytes_max: usize,
+    /// Maximum size of the artifacts of an attempt, in bytes.
+    pub artifact_bytes: u64,
 }
 
 impl Default for ProcessRules {
@@ -29,6 +34,7 @@ impl Default for ProcessRules {
             users: ProcessUsers::default(),
             output_bytes: OUTPUT_BYTES,
             output_bytes_max: OUTPUT_BYTES_MAX,
+            artifact_bytes: ARTIFACT_BYTES,
         }
     }
 }

@@ -9,7 +9,9 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{Clock, Entropy, Executors, Files, Leader, Leadership, Observer, Storage};
+use escapement_actors::ports::{
+    ArtifactStore, Clock, Entropy, Executors, Files, Leader, Leadership, Observer, Storage,
+};
 use escapement_actors::projection::{OutputCapture, Projections};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
@@ -87,6 +89,8 @@ pub struct NodeEnvironment {
     pub room: Arc<DiskSpaceWatch>,
     /// Creates the executors. Called after the read models are open, because housekeeping needs them.
     pub executors: ExecutorsFactory,
+    /// Stores artifacts. A node without it has none.
+    pub artifacts: Option<Arc<dyn ArtifactStore>>,
     /// Maximum concurrent attempts.
     pub slots: u32,
     /// What this node can run.
@@ -361,6 +365,7 @@ impl Core {
             callbacks: callbacks.clone(),
             disk_space: disk_space.clone(),
             vault: environment.vault.clone(),
+            artifacts: environment.artifacts.clone(),
             newest_format: environment.newest_format,
         });
         let handler: Weak<PeerRpcHandler> = Arc::downgrade(&peers);
@@ -477,7 +482,12 @@ impl Core {
             clock: environment.clock.clone(),
             entropy: environment.entropy.clone(),
             read_models: Arc::new(self.projections.clone()),
-            outputs: Arc::new(NodeOutputs::new(self.node, self.projections.clone(), self.transport.clone())),
+            outputs: Arc::new(NodeOutputs::new(
+                self.node,
+                self.projections.clone(),
+                self.transport.clone(),
+                environment.artifacts.clone(),
+            )),
             callbacks: Arc::new(NodeCallbacks::new(
                 self.node,
                 environment.callbacks.clone(),

@@ -1,10 +1,13 @@
-//! Reads an attempt's output from the node that ran it.
+//! Reads an attempt's output and artifacts from the node that ran it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
 use escapement_actors::projection::{OutputPage, Projections};
+use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_raft::Transport;
 use escapement_service::Outputs;
@@ -12,24 +15,47 @@ use escapement_service::read_models::{HistoryError, OutputQuery};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
+use parking_lot::Mutex;
 
 use super::peer::{PeerRequest, Reply};
 
 /// Timeout for reading output from another node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Requests for a part of an artifact before its node counts as unreachable. A large file takes thousands of
+/// requests, and must not fail because one connection broke.
+const ARTIFACT_TRIES: u32 = 3;
+/// The delay before each of those requests grows by this much.
+const ARTIFACT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Attempt output on any node.
 pub(crate) struct NodeOutputs {
     node: NodeId,
     projections: Projections,
     transport: Arc<dyn Transport>,
+    artifacts: Option<Arc<dyn ArtifactStore>>,
+    /// Nodes that did not respond to the last request for artifacts. Theirs are read from the archive first, so
+    /// that neither a node nor an archive that is down delays every chunk by a timeout.
+    unresponsive: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 impl NodeOutputs {
     /// Reads local output directly, and fetches other output through `transport`.
-    pub(crate) fn new(node: NodeId, projections: Projections, transport: Arc<dyn Transport>) -> Self {
-        Self { node, projections, transport }
+    pub(crate) fn new(
+        node: NodeId,
+        projections: Projections,
+        transport: Arc<dyn Transport>,
+        artifacts: Option<Arc<dyn ArtifactStore>>,
+    ) -> Self {
+        Self { node, projections, transport, artifacts, unresponsive: Arc::default() }
     }
+}
+
+/// Reads artifacts from this node's disk or from the archive.
+pub(crate) async fn read_stored(
+    artifacts: Option<Arc<dyn ArtifactStore>>,
+    range: ArtifactRange,
+) -> Result<Vec<u8>, ArtifactReadError> {
+    artifacts.ok_or(ArtifactReadError::Gone(range.node))?.read(range).await
 }
 
 fn failed(error: impl std::fmt::Display) -> HistoryError {
@@ -37,6 +63,36 @@ fn failed(error: impl std::fmt::Display) -> HistoryError {
 }
 
 impl Outputs for NodeOutputs {
+    fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+        let artifacts = self.artifacts.clone();
+        if range.node == self.node {
+            return Box::pin(read_stored(artifacts, range));
+        }
+        let transport = self.transport.clone();
+        let unresponsive = self.unresponsive.clone();
+        Box::pin(async move {
+            let request = PeerRequest::Artifacts { range, since: Since };
+            let mut error = ArtifactReadError::Unreachable(range.node);
+            for tried in 0..ARTIFACT_TRIES {
+                if unresponsive.lock().contains(&range.node) {
+                    match read_stored(artifacts.clone(), range).await {
+                        Ok(content) => return Ok(content),
+                        Err(ArtifactReadError::Gone(_)) => {}
+                        Err(failed) => error = failed,
+                    }
+                    tokio::time::sleep(ARTIFACT_RETRY_DELAY * tried).await;
+                }
+                let reply = request.send(&*transport, range.node, FETCH_TIMEOUT).await;
+                if let Some(Reply::Artifacts { content, .. }) = reply {
+                    unresponsive.lock().remove(&range.node);
+                    return content.map(Vec::from);
+                }
+                unresponsive.lock().insert(range.node);
+            }
+            Err(error)
+        })
+    }
+
     fn growth(&self, execution: ExecutionId, node: NodeId) -> BoxStream<'static, ()> {
         if node != self.node {
             return stream::pending().boxed();

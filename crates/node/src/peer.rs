@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::OutputCursor;
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::command::Report;
@@ -65,6 +66,8 @@ pub(crate) enum PeerRequest {
     Damage { since: Since<16> },
     /// To any node: the version of its program.
     Version { since: Since<16> },
+    /// To the node that ran an attempt: a part of its artifacts.
+    Artifacts { range: ArtifactRange, since: Since<19> },
 }
 
 /// A reply from a peer.
@@ -107,6 +110,8 @@ pub(crate) enum Reply {
     Damage { warnings: Vec<String>, since: Since<16> },
     /// The version of the program.
     Version { version: String, since: Since<16> },
+    /// A part of an attempt's artifacts.
+    Artifacts { content: Result<Bytes, ArtifactReadError>, since: Since<19> },
 }
 
 impl PeerRequest {

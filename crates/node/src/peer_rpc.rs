@@ -7,7 +7,7 @@ use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{Clock, Leader};
+use escapement_actors::ports::{ArtifactStore, Clock, Leader};
 use escapement_actors::projection::Projections;
 use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
@@ -21,6 +21,7 @@ use escapement_service::Cluster;
 use escapement_service::cluster::service::DiskStatus;
 use futures::future::BoxFuture;
 
+use super::outputs::read_stored;
 use super::peer::{PeerRequest, Reply};
 use super::removal::refusal;
 use crate::divergence::find_mismatch;
@@ -63,6 +64,7 @@ pub(crate) struct PeerRpcHandler {
     pub(crate) callbacks: Callbacks,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     pub(crate) vault: Vault,
+    pub(crate) artifacts: Option<Arc<dyn ArtifactStore>>,
     /// The newest format version that this node advertises.
     pub(crate) newest_format: u8,
 }
@@ -88,6 +90,7 @@ impl PeerService for PeerRpcHandler {
         let callbacks = self.callbacks.clone();
         let disk_space = self.disk_space.clone();
         let vault = self.vault.clone();
+        let artifacts = self.artifacts.clone();
         Box::pin(async move {
             let peer_request = PeerRequest::decode(&request).map_err(|error| error.to_string())?;
             if let Some(refused) = refusal(&group, from, &peer_request) {
@@ -123,6 +126,9 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::MasterKeys { since } => Reply::MasterKeys { keys: vault.key_ids(), since },
                 PeerRequest::Version { since } => {
                     Reply::Version { version: env!("CARGO_PKG_VERSION").to_owned(), since }
+                }
+                PeerRequest::Artifacts { range, since } => {
+                    Reply::Artifacts { content: read_stored(artifacts, range).await.map(Bytes::from), since }
                 }
                 PeerRequest::Clock => Reply::Clock(clock.now()),
                 PeerRequest::ZoneData => Reply::ZoneData(zone_data_version().to_owned()),

@@ -67,6 +67,12 @@ pub fn keys_at_rest(data: &Path, vault: &Vault) -> Result<Option<DataKeys>, Encr
     found.map(|found| DataKeys::unwrapped(&found.wrapped, vault).map_err(locked(data))).transpose()
 }
 
+/// The decrypt-only keys in a copy of a key file.
+pub(crate) fn keys_in_text(text: &str, vault: &Vault) -> Result<DataKeys, WrappedKeysError> {
+    let keys: String = text.split_inclusive('\n').filter(|line| !line.starts_with(MASTER_KEY)).collect();
+    DataKeys::unwrapped(&keys.parse()?, vault)
+}
+
 /// The master key file that the directory's node last used, if it still exists.
 ///
 /// # Errors

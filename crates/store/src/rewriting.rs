@@ -14,6 +14,7 @@ use escapement_raft::DataDirectory;
 use escapement_security::DataKeys;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use super::files::encrypt_artifacts;
 use super::recovery::{declare_derived, is_derived};
 use super::{DiskFiles, OpenError, SledStorage, StorageOptions, erase_quarantine};
 
@@ -58,7 +59,7 @@ pub async fn encrypt_at_rest(directory: DataDirectory, keys: &DataKeys) -> Resul
     rewrite_storage(&data, Some(keys), vec![invalidate_output_index()]).await?;
     let files = DiskFiles::below(&data).encrypted_with(Some(keys.clone()));
     encrypt_files(&files).map_err(disk_error("the event log or captured output"))?;
-    Ok(())
+    encrypt_artifacts(&data, keys).map_err(disk_error("the artifacts"))
 }
 
 /// Records that the log, snapshots and read models in a directory may hold residual data of deleted tenants.

@@ -291,6 +291,7 @@ impl StartInputs {
             files: Arc::new(self.files.open()),
             log_runtime: None,
             surroundings: NodeEnvironment {
+                artifacts: None,
                 room: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), self.clock.clone(), None),
                 clock: self.clock,
                 entropy,

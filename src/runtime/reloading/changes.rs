@@ -10,12 +10,13 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 17] = [
+const RELOADED: [&str; 18] = [
     "execution.env_deny",
     "execution.process_user",
     "execution.process_users",
     "execution.output_bytes",
     "execution.output_bytes_max",
+    "execution.artifact_bytes",
     "execution.egress_allow",
     "execution.proxy",
     "execution.proxy_resolves",

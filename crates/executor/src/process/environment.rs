@@ -55,6 +55,9 @@ pub(super) fn environment(
     if let Some(requester) = &order.requested_by {
         environment.insert("ESCAPEMENT_REQUESTED_BY".into(), requester.clone());
     }
+    if order.execution.is_step() {
+        environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));
+    }
     if let Some(items) = &order.retry_items {
         environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.clone());
     }

@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn a_pattern_cannot_leave_the_working_directory() {
-        for pattern in ["/etc/passwd", "../x", "a/../../x", "~/x", "/", ".", "a**", "[", "{{matrix.env}}.xml"] {
+        for pattern in ["/etc/passwd", "../x", "a/../../x", "~/x", "/", ".", "a**", "[", "{{matrix.env}}.xml"]
+        {
             assert!(ArtifactPattern::new(pattern).is_err(), "{pattern}");
         }
     }

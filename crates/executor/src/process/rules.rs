@@ -14,6 +14,7 @@ pub(crate) struct ResolvedRules {
     pub(super) policy: ProcessPolicy,
     pub(super) env_deny: EnvDeny,
     pub(super) identities: Identities,
+    pub(super) artifact_bytes: u64,
     output_bytes: usize,
     output_bytes_max: usize,
 }
@@ -21,14 +22,14 @@ pub(crate) struct ResolvedRules {
 impl ResolvedRules {
     /// Looks up the users and lets them traverse `work`.
     pub(super) fn new(rules: ProcessRules, work: &Path) -> Result<Self, ExecutorError> {
-        let ProcessRules { policy, env_deny, users, output_bytes, output_bytes_max } = rules;
+        let ProcessRules { policy, env_deny, users, output_bytes, output_bytes_max, artifact_bytes } = rules;
         if !users.is_node() {
             // Users can reach their own directory, but not list the others.
             let opened = std::fs::set_permissions(work, Permissions::from_mode(0o711));
             opened.map_err(|source| ExecutorError::Work { path: work.to_owned(), source })?;
         }
         let identities = Identities::find(&users, work)?;
-        Ok(Self { policy, env_deny, identities, output_bytes, output_bytes_max })
+        Ok(Self { policy, env_deny, identities, artifact_bytes, output_bytes, output_bytes_max })
     }
 
     /// The output limit of an attempt, in bytes.

@@ -1,5 +1,6 @@
 //! Tests with real programs and guardians. This test binary acts as `escapement launch-process`.
 
+mod artifacts;
 mod leftovers;
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use escapement_actors::ports::AttemptFailure;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::task::action::ProcessLimits;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use tempfile::TempDir;
 
 use super::super::fixtures::{Lines as Captured, as_unprivileged_user, clock, order};

@@ -79,6 +79,12 @@ pub(super) trait Archive: Debug + Send + Sync {
     fn read(&self, file: &str, from: u64, max_bytes: usize) -> io::Result<Vec<u8>>;
     /// Stores a copy of the file at `from`. The copy is durable when this returns.
     fn put(&self, file: &str, from: &Path) -> io::Result<()>;
+    /// As [`Archive::read`], without caching the file: for readers that do not return to it.
+    fn read_range(&self, file: &str, from: u64, max_bytes: usize) -> io::Result<Vec<u8>> {
+        self.read(file, from, max_bytes)
+    }
+    /// Removes a file that is in no catalogue. A missing file is not an error.
+    fn remove(&self, file: &str) -> io::Result<()>;
 }
 
 /// An archive in a directory, with the same folders.
@@ -109,6 +115,14 @@ impl Archive for DirectoryArchive {
         File::open(&temporary)?.sync_all()?;
         std::fs::rename(&temporary, &to)?;
         File::open(folder_of(&to))?.sync_all()
+    }
+
+    fn remove(&self, file: &str) -> io::Result<()> {
+        match std::fs::remove_file(self.0.join(file)) {
+            // If the archive's parent is missing too, its disk is not mounted and the file may still exist.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && folder_of(&self.0).is_dir() => Ok(()),
+            removed => removed,
+        }
     }
 }
 

@@ -176,6 +176,22 @@ impl Archive for BucketArchive {
         cache.uploads += 1;
         stored
     }
+
+    fn read_range(&self, file: &str, from: u64, max_bytes: usize) -> io::Result<Vec<u8>> {
+        let store = self.store.clone();
+        let key = self.key(file);
+        let range = from..from.saturating_add(max_bytes as u64);
+        self.wait(async move { store.get_range(&key, range).await }).map(Vec::from)
+    }
+
+    fn remove(&self, file: &str) -> io::Result<()> {
+        let store = self.store.clone();
+        let key = self.key(file);
+        match self.wait(async move { store.delete(&key).await }) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -197,6 +213,19 @@ mod tests {
         assert_eq!(archive.read("events/a.events", 3, 4).expect("it exists"), b"3456");
         assert_eq!(archive.read("events/a.events", 8, 99).expect("it exists"), b"89");
         let gone = archive.read("events/c", 0, 1).expect_err("there is none");
+        assert_eq!(gone.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_range_may_end_after_the_object_and_removal_can_be_repeated() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, b"0123456789").expect("written");
+        let archive = BucketArchive::of(Arc::new(InMemory::new()), "node-1").expect("a runtime");
+        archive.put("artifacts/a", file.path()).expect("stored");
+        assert_eq!(archive.read_range("artifacts/a", 8, 99).expect("it exists"), b"89");
+        archive.remove("artifacts/a").expect("removed");
+        archive.remove("artifacts/a").expect("already gone");
+        let gone = archive.read_range("artifacts/a", 0, 1).expect_err("removed");
         assert_eq!(gone.kind(), io::ErrorKind::NotFound);
     }
 

@@ -6,6 +6,7 @@
 //! dropped the pages that it could not write. An archive failure does not affect local files.
 
 mod archive;
+mod artifacts;
 #[cfg(feature = "s3")]
 mod bucket;
 mod catalogue;
@@ -33,6 +34,8 @@ use archive::{Archive, read_part};
 use catalogue::Catalogue;
 
 pub use archive::ArchiveLocation;
+pub(crate) use artifacts::encrypt_artifacts;
+pub use artifacts::{ArtifactStoreOptions, DiskArtifacts};
 pub use conformance::files_conformance;
 pub use memory::MemoryFiles;
 

@@ -1,0 +1,75 @@
+//! The content of the artifacts of this node's attempts.
+//!
+//! An attempt's files are stored as one sequence of bytes, in the order of their list in the log. The list
+//! therefore says where each file starts, and the store needs no file names.
+
+use std::io;
+
+use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+/// The most bytes that one read returns. A read ends at the next multiple of this size.
+pub const ARTIFACT_CHUNK_BYTES: u32 = 256 * 1024;
+
+/// Identifies the artifacts of one attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ArtifactKey {
+    /// The tenant, whose key encrypts them.
+    pub tenant: TenantId,
+    /// The task, for legal holds.
+    pub task: TaskId,
+    /// The execution.
+    pub execution: ExecutionId,
+    /// The attempt's fencing token.
+    pub token: u64,
+}
+
+/// A part of an attempt's artifacts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArtifactRange {
+    /// The node that ran the attempt.
+    pub node: NodeId,
+    /// The attempt.
+    pub key: ArtifactKey,
+    /// The position of the first byte.
+    pub offset: u64,
+    /// The number of bytes, which must not cross a multiple of [`ARTIFACT_CHUNK_BYTES`].
+    pub bytes: u32,
+}
+
+/// Why stored artifacts cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ArtifactReadError {
+    /// They were removed. Do not retry.
+    #[error("node {0} no longer has it: it expired (execution.keep_artifacts), or the node lost its data")]
+    Gone(NodeId),
+    /// Their node does not respond, and they are not in the archive. Retry later.
+    #[error("it is stored on node {0}, which cannot be reached")]
+    Unreachable(NodeId),
+    /// They are damaged, or the disk or the archive failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Stores artifacts.
+pub trait ArtifactStore: Send + Sync + 'static {
+    /// Starts storing the artifacts of an attempt on this node.
+    fn create(&self, key: ArtifactKey) -> Box<dyn ArtifactWriter>;
+    /// Reads a range. That of another node is found only if it is in an archive that both nodes use.
+    fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>>;
+}
+
+/// Writes the artifacts of one attempt. If it is dropped before [`ArtifactWriter::finish`], nothing is kept.
+pub trait ArtifactWriter: Send {
+    /// Appends bytes.
+    ///
+    /// # Errors
+    /// Any disk error, or a lack of free space. None is fatal for the node.
+    fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>>;
+    /// Makes everything durable.
+    ///
+    /// # Errors
+    /// As [`ArtifactWriter::write`].
+    fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>>;
+}

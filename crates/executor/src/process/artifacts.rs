@@ -1,0 +1,244 @@
+//! The node's side of a program's artifacts: it writes those of earlier steps into the attempt's directory, and
+//! stores those that the guardian sends.
+//!
+//! Invariant: an artifact is listed only if its content is durable. Does not contain: finding the files (see
+//! the guardian), or which steps precede an attempt.
+
+mod test_reports;
+
+use std::io;
+use std::os::unix::fs::chown;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use escapement_actors::ports::{
+    ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptEnd, AttemptFailure, AttemptOrder, Finished,
+};
+use escapement_domain::execution::artifact::{self, Artifact};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::record::Hash;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use sha2::{Digest as _, Sha256};
+use tokio::fs::{DirBuilder, OpenOptions};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::failure;
+use crate::junit::ReportReader;
+use crate::launcher::{Collected, Launch};
+use crate::output::Transcript;
+use crate::user::RunAs;
+
+/// Maximum lines about skipped files in an attempt's output.
+const NOTICES_MAX: usize = 20;
+
+/// Connects programs to the cluster's artifacts.
+pub trait ArtifactExchange: Send + Sync + 'static {
+    /// The artifacts of the steps that precede an attempt's step.
+    ///
+    /// # Errors
+    /// Why they cannot be listed.
+    fn inputs<'a>(&'a self, order: &'a AttemptOrder) -> BoxFuture<'a, Result<Vec<InputArtifact>, String>>;
+    /// Starts storing an attempt's artifacts.
+    ///
+    /// # Errors
+    /// Why they cannot be stored.
+    fn create(&self, order: &AttemptOrder) -> Result<Box<dyn ArtifactWriter>, String>;
+}
+
+/// An artifact of an earlier step.
+pub struct InputArtifact {
+    /// Its path below `ESCAPEMENT_ARTIFACTS`.
+    pub path: String,
+    /// Whether it is executable.
+    pub executable: bool,
+    /// Its content, which ends with an error unless it matches the digest in the log.
+    pub content: BoxStream<'static, Result<Bytes, String>>,
+}
+
+impl std::fmt::Debug for InputArtifact {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("InputArtifact").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+/// Writes the artifacts of earlier steps into an attempt's directory. The program's user cannot enter that
+/// directory yet, so it cannot redirect the writes.
+pub(super) async fn fetch_inputs(
+    exchange: &Arc<dyn ArtifactExchange>,
+    order: &AttemptOrder,
+    directory: &Path,
+    run_as: Option<RunAs>,
+) -> Result<(), String> {
+    let root = Launch::artifacts(directory);
+    let inputs = exchange.inputs(order).await?;
+    create_directories(&root, directory, run_as)
+        .await
+        .map_err(|error| format!("cannot create the directory for artifacts: {error}"))?;
+    for input in inputs {
+        let path = input.path.clone();
+        let written = write_input(input, &root, run_as).await;
+        written.map_err(|error| format!("the artifact `{path}` is unavailable: {error}"))?;
+    }
+    Ok(())
+}
+
+/// Creates `path`, and gives it and its ancestors below `top` to the program's user.
+async fn create_directories(path: &Path, top: &Path, run_as: Option<RunAs>) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path).await?;
+    let mut below = path.ancestors().take_while(|ancestor| *ancestor != top);
+    run_as.map_or(Ok(()), |run_as| below.try_for_each(|directory| run_as.own(directory)))
+}
+
+async fn write_input(mut input: InputArtifact, root: &Path, run_as: Option<RunAs>) -> io::Result<()> {
+    if input.path.split('/').any(|component| !artifact::is_path(component)) {
+        return Err(io::Error::other("its path is not valid"));
+    }
+    let path = root.join(&input.path);
+    create_directories(path.parent().unwrap_or(root), root, run_as).await?;
+    let mode = if input.executable { 0o700 } else { 0o600 };
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path).await?;
+    while let Some(chunk) = input.content.next().await {
+        file.write_all(&chunk.map_err(io::Error::other)?).await?;
+    }
+    file.flush().await?;
+    // Closed before the program starts, because a file that is open for writing cannot be executed.
+    drop(file.into_std().await);
+    run_as.map_or(Ok(()), |run_as| chown(&path, Some(run_as.uid), Some(run_as.gid)))
+}
+
+/// Receives the artifacts of one attempt from its guardian.
+pub(super) struct Receiver<'a> {
+    writer: Box<dyn ArtifactWriter>,
+    transcript: &'a Transcript,
+    kept: Vec<Artifact>,
+    /// The first reason why a file that matches was not kept.
+    error: Option<String>,
+    notices: usize,
+    /// Parses the files that match the action's `junit`.
+    reports: Option<ReportReader<'a>>,
+}
+
+impl<'a> Receiver<'a> {
+    pub(super) fn new(
+        writer: Box<dyn ArtifactWriter>,
+        transcript: &'a Transcript,
+        reports: Option<ReportReader<'a>>,
+    ) -> Self {
+        Self { writer, transcript, kept: Vec::new(), error: None, notices: 0, reports }
+    }
+
+    /// Stores files until the guardian has sent all, or `deadline` resolves. Adds them to `finished`, which
+    /// becomes a failure if a file could not be kept.
+    pub(super) async fn receive(
+        mut self,
+        guardian: &mut (impl AsyncBufRead + Unpin + Send),
+        deadline: impl Future<Output = ()>,
+        finished: &mut Finished,
+    ) {
+        let mut deadline = std::pin::pin!(deadline);
+        let received = self.receive_all(guardian, deadline.as_mut()).await;
+        if let Err(error) = &received {
+            self.fail(error);
+        }
+        self.conclude_tests(&mut finished.end, received.is_ok()).await;
+        let Self { writer, transcript, mut kept, mut error, notices, .. } = self;
+        if notices > NOTICES_MAX {
+            transcript.system(format!("{} more messages about artifacts are omitted", notices - NOTICES_MAX));
+        }
+        if !kept.is_empty()
+            && let Err(cause) = writer.finish().await
+        {
+            let message = format!("cannot store the artifacts: {cause}");
+            transcript.system(format!("error: {message}"));
+            error.get_or_insert(message);
+            kept.clear();
+        }
+        if !kept.is_empty() {
+            let bytes: u64 = kept.iter().map(|artifact| artifact.bytes).sum();
+            let noun = if kept.len() == 1 { "artifact" } else { "artifacts" };
+            transcript.system(format!("kept {} {noun} ({bytes} bytes)", kept.len()));
+        }
+        finished.artifacts = kept;
+        // A program's own failure says more than a missing file.
+        if let (Some(error), AttemptEnd::Succeeded { result }) = (error, &mut finished.end) {
+            let failed = failure(FailureClass::Other, format!("artifacts are incomplete: {error}"));
+            finished.end = AttemptFailure { result: result.take(), ..failed }.into();
+        }
+    }
+
+    /// The deadline interrupts only reads, because an interrupted write would lose the files before it too.
+    async fn receive_all(
+        &mut self,
+        guardian: &mut (impl AsyncBufRead + Unpin + Send),
+        mut deadline: std::pin::Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<(), String> {
+        loop {
+            let mut line = String::new();
+            before(deadline.as_mut(), guardian.read_line(&mut line)).await?;
+            match serde_json::from_str(&line).map_err(|_| INTERRUPTED)? {
+                Collected::End => return Ok(()),
+                Collected::Notice(notice) => self.note(notice),
+                Collected::Error(error) => self.fail(&error),
+                Collected::File { path, bytes, junit: true, .. } => {
+                    self.receive_report(guardian, deadline.as_mut(), &path, bytes).await?;
+                }
+                Collected::File { path, bytes, executable, junit } => {
+                    // The path would be stored in the log, where it cannot be masked.
+                    let is_secret = self.transcript.mask().text(path.clone()) != path;
+                    let mut digest = Sha256::new();
+                    let mut left = bytes;
+                    while left > 0 {
+                        let length = u32::try_from(left).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
+                        let mut chunk = vec![0; length as usize];
+                        before(deadline.as_mut(), guardian.read_exact(&mut chunk)).await?;
+                        left -= u64::from(length);
+                        if !is_secret {
+                            digest.update(&chunk);
+                            let written = self.writer.write(chunk).await;
+                            written.map_err(|error| format!("cannot keep `{path}`: {error}"))?;
+                        }
+                    }
+                    if is_secret {
+                        self.fail(&format!("cannot keep `{path}`: its name contains a secret"));
+                    } else {
+                        let artifact = Artifact::new(&path, bytes, Hash(digest.finalize().into()));
+                        self.kept.push(Artifact { executable, junit, ..artifact });
+                    }
+                }
+            }
+        }
+    }
+
+    fn note(&mut self, text: String) {
+        self.notices += 1;
+        if self.notices <= NOTICES_MAX {
+            self.transcript.system(text);
+        }
+    }
+
+    fn fail(&mut self, error: &str) {
+        if self.error.is_some() {
+            return self.note(format!("error: {error}"));
+        }
+        // The first error is shown however many warnings came before.
+        self.transcript.system(format!("error: {error}"));
+        self.error = Some(self.transcript.mask().text(error.to_owned()));
+    }
+}
+
+/// The error if the guardian's stream ends early.
+const INTERRUPTED: &str = "a file could not be read to its end, or the guardian process was killed";
+
+async fn before<T>(
+    deadline: std::pin::Pin<&mut impl Future<Output = ()>>,
+    read: impl Future<Output = io::Result<T>>,
+) -> Result<T, String> {
+    tokio::select! {
+        biased;
+        () = deadline => Err("storing artifacts took too long after the attempt's timeout or cancellation".into()),
+        read = read => read.map_err(|_| INTERRUPTED.into()),
+    }
+}

@@ -1,0 +1,130 @@
+//! Connects the programs on this node to the artifacts of the cluster.
+//!
+//! A step gets the artifacts of the latest attempt of each of its ancestors, whether or not that attempt
+//! succeeded. Does not contain: file access.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder};
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::task::action::Action;
+use escapement_executor::{ArtifactExchange, InputArtifact};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
+
+use super::artifacts::ArtifactView;
+use crate::Service;
+use crate::error::ServiceError;
+
+/// Steps whose inputs are remembered. Without this, each item of a matrix would read the rows of all others.
+const CACHED_STEPS: usize = 8;
+/// How often an attempt checks whether this node has its history.
+const HISTORY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The error for an attempt that was revoked while it started.
+const NOT_GRANTED: &str = "the attempt is no longer granted to this node";
+
+/// A step in one round of a run. Its ancestors have ended, so its inputs do not change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct StepOfRun {
+    tenant: TenantId,
+    run: ExecutionId,
+    round: u32,
+    step: u16,
+}
+
+struct NodeExchange {
+    service: Service,
+    store: Arc<dyn ArtifactStore>,
+    /// Newest first.
+    cache: Mutex<VecDeque<(StepOfRun, Arc<[ArtifactView]>)>>,
+}
+
+/// Creates the exchange of a node that stores its artifacts in `store`.
+#[must_use]
+pub fn artifact_exchange(service: Service, store: Arc<dyn ArtifactStore>) -> Arc<dyn ArtifactExchange> {
+    Arc::new(NodeExchange { service, store, cache: Mutex::default() })
+}
+
+fn keeps_files(action: &Action) -> bool {
+    matches!(action, Action::Process(process) if !process.artifacts.is_empty() || process.junit.is_some())
+}
+
+impl NodeExchange {
+    /// An open step, and the positions of its ancestors that keep files.
+    fn sources(&self, execution: ExecutionId) -> Option<(StepOfRun, BTreeSet<usize>)> {
+        self.service.deps.machine.read(|replica| {
+            let open = replica.execution(execution)?;
+            let Occurrence::Step { run, round, step, .. } = open.occurrence else { return None };
+            let (_, state, planned) = replica.step_of(open)?;
+            let keeps = |at: &usize| state.plan().steps[*at].step.action().is_some_and(keeps_files);
+            let sources = planned.ancestors.iter().copied().filter(keeps).collect();
+            Some((StepOfRun { tenant: open.tenant, run, round, step }, sources))
+        })
+    }
+
+    async fn views(
+        &self,
+        step: StepOfRun,
+        sources: &BTreeSet<usize>,
+    ) -> Result<Arc<[ArtifactView]>, ServiceError> {
+        let deps = &self.service.deps;
+        // The ancestors ended before this attempt was granted. The attempt's timeout bounds both waits.
+        let granted = deps.machine.applied();
+        while !deps.read_models.complete() {
+            tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
+        }
+        deps.read_models.wait_folded(granted).await?;
+        if let Some((_, views)) = self.cache.lock().iter().find(|(cached, _)| *cached == step) {
+            return Ok(views.clone());
+        }
+        let rows = self.service.workflow_service().step_rows(step.tenant, step.run)?;
+        let views: Arc<[ArtifactView]> = rows
+            .iter()
+            .filter(|row| matches!(row.occurrence, Occurrence::Step { step, .. } if sources.contains(&step.into())))
+            .filter_map(|row| Some(ArtifactView::of_attempt(row, row.attempts.last()?)))
+            .flatten()
+            .collect();
+        let mut cache = self.cache.lock();
+        cache.push_front((step, views.clone()));
+        cache.truncate(CACHED_STEPS);
+        Ok(views)
+    }
+}
+
+impl ArtifactExchange for NodeExchange {
+    fn inputs<'a>(&'a self, order: &'a AttemptOrder) -> BoxFuture<'a, Result<Vec<InputArtifact>, String>> {
+        Box::pin(async move {
+            let Some((step, sources)) =
+                self.sources(order.execution).filter(|(_, sources)| !sources.is_empty())
+            else {
+                return Ok(Vec::new());
+            };
+            let views = self.views(step, &sources).await;
+            let views =
+                views.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))?;
+            let executions = self.service.execution_service();
+            let input = |view: &ArtifactView| InputArtifact {
+                path: view.path_in_run(),
+                executable: view.artifact.executable,
+                content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
+            };
+            Ok(views.iter().map(input).collect())
+        })
+    }
+
+    fn create(&self, order: &AttemptOrder) -> Result<Box<dyn ArtifactWriter>, String> {
+        let tenant =
+            self.service.deps.machine.read(|replica| Some(replica.execution(order.execution)?.tenant));
+        let tenant = tenant.ok_or(NOT_GRANTED)?;
+        Ok(self.store.create(ArtifactKey {
+            tenant,
+            task: order.task,
+            execution: order.execution,
+            token: order.fencing_token,
+        }))
+    }
+}

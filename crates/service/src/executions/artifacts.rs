@@ -1,0 +1,298 @@
+//! Artifacts: listing them from the history, and reading their content from any node.
+//!
+//! Invariant: a reader gets the last bytes of a file only after the whole file has matched the digest in the
+//! log. Does not contain: storage, or which files an attempt keeps.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
+use escapement_domain::execution::artifact::Artifact;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, NodeId};
+use escapement_domain::record::Hash;
+use escapement_formats::json::shown;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use sha2::{Digest as _, Sha256};
+
+use super::ExecutionService;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::read_models::{AttemptRow, AttemptWorker, ExecutionRow, HistoryError, Outputs};
+
+/// Chunks of one file that are requested at once. They share a connection with the node's lease renewals.
+const CHUNKS_IN_FLIGHT: usize = 2;
+
+/// The content of an artifact. It ends with an error unless it matches the digest in the log.
+pub type ArtifactContent = BoxStream<'static, Result<Bytes, ArtifactReadError>>;
+
+/// An artifact with its place in the history and in storage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ArtifactView {
+    /// The file.
+    pub artifact: Artifact,
+    /// The number of the attempt that kept it.
+    pub attempt: u32,
+    /// Whether that is the execution's latest attempt.
+    pub is_latest: bool,
+    /// The step's name, in a workflow.
+    pub step: Option<Arc<str>>,
+    /// The item's position in the step's matrix, from 0.
+    pub item: Option<u32>,
+    /// The node that ran the attempt.
+    pub node: NodeId,
+    /// The attempt.
+    pub key: ArtifactKey,
+    /// The position of its first byte among those of the attempt.
+    offset: u64,
+    /// Its place in a listing.
+    cursor: ArtifactCursor,
+}
+
+/// A place in a listing: the step, the item, the attempt, and the position in the attempt's list.
+pub type ArtifactCursor = [u32; 4];
+
+/// Selects artifacts of an execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArtifactQuery {
+    /// Only those of attempts with this number.
+    pub attempt: Option<u32>,
+    /// The cursor returned with the previous page.
+    pub after: Option<ArtifactCursor>,
+    /// The page size.
+    pub limit: usize,
+}
+
+/// A page of artifacts.
+#[derive(Clone, Debug, Default)]
+pub struct ArtifactPage {
+    /// The artifacts, by step, item and attempt.
+    pub items: Vec<ArtifactView>,
+    /// The cursor for the next page; `None` after the last.
+    pub next: Option<ArtifactCursor>,
+}
+
+impl ArtifactView {
+    /// The artifacts of one attempt of an execution.
+    #[must_use]
+    pub fn of_attempt(row: &ExecutionRow, attempt: &AttemptRow) -> Vec<Self> {
+        let AttemptWorker::Node(node) = attempt.worker else { return Vec::new() };
+        let key = ArtifactKey { tenant: row.tenant, task: row.task, execution: row.id, token: attempt.token };
+        let (position, item) = match row.occurrence {
+            Occurrence::Step { step, item, .. } => (u32::from(step), item),
+            _ => (0, None),
+        };
+        let mut views = Self::of_list(node, key, attempt.number, &attempt.artifacts);
+        for view in &mut views {
+            view.is_latest = attempt.number == row.attempt;
+            view.step = row.binding.as_ref().and_then(|binding| binding.step.clone());
+            view.item = item;
+            view.cursor[..2].copy_from_slice(&[position, item.unwrap_or(0)]);
+        }
+        views
+    }
+
+    /// The artifacts of an attempt that may not be in the history yet, from its complete list.
+    #[must_use]
+    pub fn of_list(node: NodeId, key: ArtifactKey, attempt: u32, artifacts: &[Artifact]) -> Vec<Self> {
+        let mut end = 0_u64;
+        let view = |(index, artifact): (u32, &Artifact)| {
+            let offset = end;
+            end = end.saturating_add(artifact.bytes);
+            let cursor = [0, 0, attempt, index];
+            Self {
+                artifact: artifact.clone(),
+                attempt,
+                is_latest: true,
+                step: None,
+                item: None,
+                node,
+                key,
+                offset,
+                cursor,
+            }
+        };
+        (0..).zip(artifacts).map(view).collect()
+    }
+
+    /// Its path among the artifacts of a workflow: `STEP/PATH`, or `STEP/ITEM/PATH` in a matrix.
+    #[must_use]
+    pub fn path_in_run(&self) -> String {
+        let path = &self.artifact.path;
+        match (&self.step, self.item) {
+            (Some(step), Some(item)) => format!("{step}/{item}/{path}"),
+            (Some(step), None) => format!("{step}/{path}"),
+            (None, _) => path.to_string(),
+        }
+    }
+
+    /// The reads that cover the file.
+    fn ranges(&self) -> impl Iterator<Item = ArtifactRange> + use<> {
+        let Self { node, key, mut offset, .. } = *self;
+        let end = offset.saturating_add(self.artifact.bytes);
+        let chunk = u64::from(ARTIFACT_CHUNK_BYTES);
+        std::iter::from_fn(move || {
+            let bytes =
+                u32::try_from((end - offset).min(chunk - offset % chunk)).ok().filter(|bytes| *bytes > 0)?;
+            let range = ArtifactRange { node, key, offset, bytes };
+            offset += u64::from(bytes);
+            Some(range)
+        })
+    }
+
+    /// Nothing is read until the stream is polled.
+    fn content(&self, outputs: Arc<dyn Outputs>) -> ArtifactContent {
+        let Artifact { bytes, sha256, .. } = self.artifact;
+        let node = self.node;
+        let mut digest = Sha256::new();
+        let mut received = 0;
+        let mut verified = move |(range, chunk): (ArtifactRange, Vec<u8>)| {
+            digest.update(&chunk);
+            received += u64::from(range.bytes);
+            if received == bytes && Hash(digest.finalize_reset().into()) != sha256 {
+                let detail = format!("its copy on node {node} does not match the digest in the log");
+                return Err(ArtifactReadError::Failed(detail));
+            }
+            Ok(Bytes::from(chunk))
+        };
+        let read = move |range| {
+            let reading = outputs.read_artifacts(range);
+            async move { Ok((range, reading.await?)) }
+        };
+        let chunks = stream::iter(self.ranges()).map(read).buffered(CHUNKS_IN_FLIGHT);
+        chunks.map(move |chunk: Result<_, ArtifactReadError>| chunk.and_then(&mut verified)).boxed()
+    }
+
+    fn unavailable(&self, error: ArtifactReadError) -> ServiceError {
+        match error {
+            ArtifactReadError::Gone(_) => ServiceError::NoSuchArtifact {
+                reason: format!("the artifact `{}` is unavailable: {error}", shown(&self.artifact.path)),
+            },
+            ArtifactReadError::Unreachable(_) => HistoryError::Elsewhere.into(),
+            ArtifactReadError::Failed(detail) => HistoryError::Failed {
+                detail: format!("an artifact of execution {}: {detail}", self.key.execution),
+            }
+            .into(),
+        }
+    }
+}
+
+impl ExecutionService<'_> {
+    /// Lists the artifacts of an execution. Those of a workflow's execution are those of its steps.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn artifacts(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        query: ArtifactQuery,
+    ) -> Result<ArtifactPage, ServiceError> {
+        let row = self.execution(caller, id).await?;
+        let rows =
+            match row.attempts.iter().any(|attempt| matches!(attempt.worker, AttemptWorker::Cluster(_))) {
+                true => self.workflow_service().step_rows(row.tenant, id)?,
+                false => vec![row],
+            };
+        let attempts = rows.iter().flat_map(|row| row.attempts.iter().map(move |attempt| (row, attempt)));
+        let mut views = attempts
+            .filter(|(_, attempt)| query.attempt.is_none_or(|only| only == attempt.number))
+            .flat_map(|(row, attempt)| ArtifactView::of_attempt(row, attempt))
+            .filter(|view| Some(view.cursor) > query.after);
+        let items: Vec<ArtifactView> = views.by_ref().take(query.limit).collect();
+        let next = views.next().and(items.last()).map(|last| last.cursor);
+        Ok(ArtifactPage { items, next })
+    }
+
+    /// Opens an artifact of an execution: that of the given attempt, or else of the latest that kept the path.
+    /// The first chunk is read already, so a file that is unavailable is an error here.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn open_artifact(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        attempt: Option<u32>,
+        path: &str,
+    ) -> Result<(ArtifactView, ArtifactContent), ServiceError> {
+        let row = self.execution(caller, id).await?;
+        let attempts = row.attempts.iter().rev().filter(|one| attempt.is_none_or(|only| only == one.number));
+        let mut views = attempts.flat_map(|attempt| ArtifactView::of_attempt(&row, attempt));
+        let Some(view) = views.find(|view| *view.artifact.path == *path) else {
+            let reason = format!(
+                "there is no artifact `{}`; the list of artifacts gives the execution and attempt of each",
+                shown(path)
+            );
+            return Err(ServiceError::NoSuchArtifact { reason });
+        };
+        let mut content = self.artifact_content(&view);
+        let first = content.try_next().await.map_err(|error| view.unavailable(error))?;
+        Ok((view, stream::iter(first.map(Ok)).chain(content).boxed()))
+    }
+
+    /// Streams an artifact from the node that has it. The caller checks permissions.
+    #[must_use]
+    pub fn artifact_content(self, view: &ArtifactView) -> ArtifactContent {
+        view.content(self.deps.outputs.clone())
+    }
+
+    /// Reads a whole artifact into memory. The caller checks permissions and the size.
+    ///
+    /// # Errors
+    /// [`ArtifactReadError`].
+    pub async fn artifact_bytes(self, view: &ArtifactView) -> Result<Vec<u8>, ArtifactReadError> {
+        let chunks: Vec<Bytes> = self.artifact_content(view).try_collect().await?;
+        Ok(chunks.concat())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::identifier::{TaskId, TenantId};
+    use futures::future::BoxFuture;
+
+    use super::*;
+    use crate::read_models::{OutputPage, OutputQuery};
+
+    /// The stored bytes of one attempt.
+    struct Stored(Vec<u8>);
+
+    impl Outputs for Stored {
+        fn read(&self, _: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>> {
+            Box::pin(async { Err(HistoryError::Elsewhere) })
+        }
+
+        fn growth(&self, _: ExecutionId, _: NodeId) -> BoxStream<'static, ()> {
+            stream::pending().boxed()
+        }
+
+        fn read_artifacts(
+            &self,
+            range: ArtifactRange,
+        ) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+            let chunk = u64::from(ARTIFACT_CHUNK_BYTES);
+            assert!(range.offset % chunk + u64::from(range.bytes) <= chunk, "{range:?}");
+            let from = usize::try_from(range.offset).expect("small");
+            Box::pin(std::future::ready(Ok(self.0[from..from + range.bytes as usize].to_vec())))
+        }
+    }
+
+    #[tokio::test]
+    async fn the_last_chunk_is_withheld_unless_the_file_matches_its_digest() {
+        let files = [b"first".to_vec(), Vec::new(), vec![7; 600_000]];
+        let list = files.each_ref().map(|file| Artifact::new("file", file.len() as u64, Hash::of(file)));
+        let key = ArtifactKey { tenant: TenantId(0), task: TaskId(1), execution: ExecutionId(2), token: 3 };
+        let views = ArtifactView::of_list(NodeId(1), key, 1, &list);
+        let mut stored = files.concat();
+        for (view, file) in views.iter().zip(&files) {
+            let chunks: Vec<Bytes> =
+                view.content(Arc::new(Stored(stored.clone()))).try_collect().await.expect("intact");
+            assert!(chunks.concat() == *file);
+        }
+        stored[100] = 0;
+        let chunks: Vec<_> = views[2].content(Arc::new(Stored(stored))).collect().await;
+        assert!(matches!(&chunks[..], [Ok(_), Ok(_), Err(error)] if error.to_string().contains("digest")));
+    }
+}

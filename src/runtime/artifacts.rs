@@ -1,0 +1,134 @@
+//! Upkeep of a node's artifacts: moves them to the archive, and removes those that have expired or whose tenant
+//! was deleted.
+//!
+//! Invariant: one task does all three, so an upload cannot restore what was just removed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::disk_space::DiskSpaceWatch;
+use escapement_actors::machine::Machine;
+use escapement_actors::ports::{ArtifactKey, Clock as _};
+use escapement_actors::projection::Projections;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_node::assembly::Node;
+use escapement_node::clock::SystemClock;
+use escapement_security::{DataKeys, Vault};
+use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
+use escapement_telemetry::Metrics;
+
+use super::disk::DataDisk;
+use super::environment::NodeDisk;
+use super::run_error::{RunError, system};
+use crate::config::{Config, NodeConfig};
+
+/// Interval between checks for new artifacts and deleted tenants.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum interval between pruning runs.
+const PRUNE_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
+/// Pruning runs per retention period.
+const RUNS_PER_PERIOD: u32 = 10;
+/// Delay after a failure.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// Starts monitoring a node's disk, and opens the artifacts on it.
+pub(super) fn open_disk(
+    config: &Config,
+    node: &NodeConfig,
+    keys: Option<DataKeys>,
+    vault: &Vault,
+    metrics: &Metrics,
+) -> Result<(NodeDisk, DiskArtifacts), RunError> {
+    let disk =
+        DataDisk::watch(&node.data, metrics.clone()).map_err(system("cannot start the disk monitor"))?;
+    let disk_space = DiskSpaceWatch::new(disk, Arc::new(SystemClock), config.storage.reserve_bytes);
+    let options = ArtifactStoreOptions {
+        node: node.id,
+        data: node.data.clone(),
+        keys,
+        vault: vault.clone(),
+        archive: config.storage.archive.clone(),
+        disk_space: disk_space.clone(),
+        clock: Arc::new(SystemClock),
+    };
+    let artifacts = DiskArtifacts::open(options).map_err(system("cannot open the artifacts"))?;
+    Ok((NodeDisk { disk_space, artifacts: Arc::new(artifacts.clone()) }, artifacts))
+}
+
+/// See the [module](self).
+#[derive(Clone)]
+pub(super) struct ArtifactUpkeep {
+    artifacts: DiskArtifacts,
+    machine: Arc<Machine>,
+    projections: Projections,
+    keep: Duration,
+}
+
+impl ArtifactUpkeep {
+    pub(super) fn new(artifacts: DiskArtifacts, node: &Node, config: &Config) -> Self {
+        let keep = config.execution.keep_artifacts;
+        Self { artifacts, machine: node.machine.clone(), projections: node.projections.clone(), keep }
+    }
+
+    /// Runs for the lifetime of the node.
+    pub(super) async fn run(self) {
+        let prune_interval = (self.keep / RUNS_PER_PERIOD).min(PRUNE_INTERVAL_MAX);
+        // Not at once, because a starting node may not have applied the latest legal holds yet.
+        let mut next_prune = SystemClock.monotonic() + prune_interval;
+        let mut erased = BTreeMap::new();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let deletions = self.machine.read(|state| state.deletions().clone());
+            let is_due = SystemClock.monotonic() >= next_prune;
+            let mut has_failed = false;
+            if is_due || deletions != erased {
+                let this = self.clone();
+                let cutoff =
+                    SystemClock.now().minus(Span(u64::try_from(self.keep.as_millis()).unwrap_or(u64::MAX)));
+                let cutoff = is_due.then_some(cutoff);
+                match self
+                    .artifacts
+                    .prune(move |key, stored_at| this.may_remove(key, stored_at, cutoff))
+                    .await
+                {
+                    Ok(_) => {
+                        erased = deletions;
+                        if is_due {
+                            next_prune = SystemClock.monotonic() + prune_interval;
+                        }
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot remove old artifacts; will retry");
+                        has_failed = true;
+                    }
+                }
+            }
+            if let Err(error) = self.artifacts.move_to_archive().await {
+                tracing::warn!(%error, "cannot move artifacts to the archive; they stay on this node until a retry succeeds");
+                has_failed = true;
+            }
+            if has_failed {
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    fn may_remove(&self, key: ArtifactKey, stored_at: Timestamp, cutoff: Option<Timestamp>) -> bool {
+        // A fencing token is a sequence number in the tenant's log, so it tells a deleted tenant from its successor.
+        let deleted_at =
+            self.machine.read(|state| state.deletions().get(&key.tenant).map(|deletion| deletion.sequence));
+        if deleted_at.is_some_and(|deleted_at| key.token <= deleted_at) {
+            return true;
+        }
+        if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
+            return false;
+        }
+        // Later steps of an open run still need the files, for example after a long wait for an approval.
+        let Ok(row) = self.projections.execution(key.tenant, key.execution) else { return false };
+        self.machine.read(|state| {
+            let is_open = row.is_some_and(|row| state.execution(row.run()).is_some());
+            !is_open && !state.legal_holds().covers_task(key.tenant, key.task)
+        })
+    }
+}

@@ -1,0 +1,189 @@
+//! Artifacts on real nodes: passing them between steps, downloads, the archive, and their removal.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use crate::harness::api::{Api, Reply, items, text};
+use crate::harness::cluster::{Cluster, Settings};
+use crate::harness::definitions::{await_status, manual, run, worker_of};
+use crate::harness::program::run_cli;
+use crate::harness::wait::{eventually, until};
+
+fn keeping(patterns: &[&str], script: &str) -> Value {
+    json!({ "type": "process", "shell": script, "artifacts": patterns })
+}
+
+/// Runs a task that keeps `file`, and returns the ids of the task and of its execution.
+fn keep_file(api: &Api, name: &str) -> (String, String) {
+    let action = keeping(&["file"], "printf 'confidential content' > file");
+    let task = api.create_id(&json!({ "name": name, "trigger": manual(), "action": action }));
+    let id = run(api, &task);
+    await_status(api, &id, "succeeded");
+    (task, id)
+}
+
+fn download(api: &Api, id: &str, query: &str) -> Reply {
+    api.send("GET", &format!("/api/executions/{id}/artifacts/content?{query}"), &[], None)
+}
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder.join("artifacts")).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).collect()
+}
+
+fn step(api: &Api, run: &str, name: &str) -> Option<Value> {
+    let executions = items(&api.get(&format!("/api/executions?run_id={run}")));
+    executions.into_iter().find(|execution| execution["step"] == name)
+}
+
+/// Starts a run whose step `build` ends once its node is drained, so that later steps run on other nodes.
+/// Returns the run and that node.
+fn run_with_build_elsewhere(cluster: &Cluster, build: &str, mut steps: Value) -> (String, u64) {
+    let api = cluster.any();
+    let go = cluster.scratch_dir().join("go");
+    let script = format!("{build}; while [ ! -e {} ]; do sleep 0.02; done", go.display());
+    steps["build"] = json!({ "action": keeping(&["dist"], &script) });
+    let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));
+    let node = eventually("the build runs", || worker_of(&step(&api, &id, "build")?));
+    let drained = api.post(&format!("/api/cluster/nodes/{node}/drain"), &Value::Null);
+    assert!(drained.status < 300, "{}", drained.body);
+    fs::write(go, "").expect("written");
+    (id, node)
+}
+
+#[test]
+fn steps_on_other_nodes_get_the_artifacts_of_their_ancestors() {
+    let mut cluster = Cluster::start(3);
+    let build = "mkdir dist; seq 200000 > dist/numbers; printf '#!/bin/sh\\ntail -n 1 $1' > dist/last; chmod +x dist/last";
+    let test = "cd $ESCAPEMENT_ARTIFACTS/build/dist; echo $NAME $(./last numbers) > $OLDPWD/log";
+    let mut test = keeping(&["log"], test);
+    test["env"] = json!({ "NAME": "{{matrix.env}}" });
+    let summary = "(cd $ESCAPEMENT_ARTIFACTS; ls; cat test/0/log test/1/log) > summary";
+    let steps = json!({
+        "unrelated": { "action": keeping(&["x"], "echo > x") },
+        "test": { "needs": ["build"], "matrix": { "env": ["dev", "prod"] }, "action": test },
+        "sum": { "needs": ["test"], "action": keeping(&["summary"], summary) },
+    });
+    let (id, builder) = run_with_build_elsewhere(&cluster, build, steps);
+    await_status(&cluster.any(), &id, "succeeded");
+    assert_ne!(step(&cluster.any(), &id, "test").as_ref().and_then(worker_of), Some(builder));
+
+    let numbers = (1..=200_000).map(|number| number.to_string() + "\n").collect::<String>();
+    for node in cluster.running() {
+        let api = cluster.api(node);
+        assert_eq!(api.all(&format!("/api/executions/{id}/artifacts?limit=2")).len(), 6);
+        let to = cluster.scratch_dir().join(format!("download-{node}"));
+        let arguments = ["artifact", "download", &id, "--to", to.to_str().expect("UTF-8")];
+        run_cli(&api, &arguments, None).expect(0);
+        let read = |path: &str| fs::read_to_string(to.join(path)).expect(path);
+        assert_eq!(read("sum/summary"), "build\ntest\ndev 200000\nprod 200000\n");
+        assert_eq!(read("test/1/log"), "prod 200000\n");
+        assert!(read("build/dist/numbers") == numbers);
+        assert!(run_cli(&api, &arguments, None).expect(1).err.contains("already exists"));
+    }
+
+    let build = text(&step(&cluster.any(), &id, "build").expect("a step"), "id");
+    cluster.kill(builder);
+    eventually("another node reports that the builder is down", || {
+        Some(download(&cluster.any(), &build, "path=dist/last").json())
+            .filter(|reply| reply["code"] == "unreachable")
+    });
+}
+
+#[test]
+fn a_damaged_artifact_fails_the_step_that_needs_it() {
+    let cluster = Cluster::start_with(1, Settings { no_master_key: true, ..Settings::default() });
+    let api = cluster.any();
+    let damage = format!("sed -i s/intact/broken/ {}/artifacts/*-0", cluster.data(1).display());
+    let steps = json!({
+        "build": { "action": keeping(&["app"], "echo intact > app") },
+        "damage": { "needs": ["build"], "action": keeping(&[], &damage) },
+        "deploy": { "needs": ["damage"], "action": keeping(&[], "true") },
+    });
+    let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));
+    await_status(&api, &id, "failed");
+    let error = text(&step(&api, &id, "deploy").expect("a step"), "error");
+    assert!(
+        error.starts_with("the artifact `build/app` is unavailable: its copy on node 1 cannot be read"),
+        "{error}"
+    );
+}
+
+#[test]
+fn each_attempt_keeps_its_files_and_a_browser_never_renders_them() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let script = "echo \"<script>$ESCAPEMENT_ATTEMPT</script>\" > '<b>é.html'; [ $ESCAPEMENT_ATTEMPT = 2 ]";
+    let retry = json!({ "max_attempts": 2, "initial_delay": "10ms" });
+    let task = json!({ "name": "report", "trigger": manual(), "retry": retry, "action": keeping(&["*.html"], script) });
+    let id = run(&api, &api.create_id(&task));
+    await_status(&api, &id, "succeeded");
+    let listed = items(&api.get(&format!("/api/executions/{id}/artifacts")));
+    assert_eq!(listed.iter().map(|one| one["latest"].clone()).collect::<Vec<_>>(), [false, true]);
+    let path = "path=%3Cb%3E%C3%A9%2Ehtml";
+    assert_eq!(download(&api, &id, &format!("{path}&attempt=1")).body, "<script>1</script>\n");
+
+    let viewer = cluster.mint("vi", "acme", &["viewer"]);
+    let cookie = format!("escapement={viewer}");
+    let open = |path: &str| api.anonymous().send("GET", path, &[("Cookie", &cookie)], None);
+    let page = open(&format!("/executions/{id}/artifacts")).body;
+    assert!(page.contains(path) && !page.contains("<b>é"), "{page}");
+    let of_dashboard = open(&format!("/executions/{id}/artifacts/content?{path}"));
+    for reply in [of_dashboard, download(&api.with_token(&viewer), &id, path)] {
+        assert_eq!(reply.body, "<script>2</script>\n");
+        assert_eq!(reply.header("content-type"), Some("application/octet-stream"));
+        assert_eq!(reply.header("x-content-type-options"), Some("nosniff"));
+        assert_eq!(reply.header("content-security-policy"), Some("sandbox; default-src 'none'"));
+        assert!(reply.header("content-disposition").is_some_and(|value| value.starts_with("attachment;")));
+    }
+    let stranger = api.with_token(&cluster.mint("eve", "globex", &["admin"]));
+    assert_eq!(download(&stranger, &id, path).status, 404);
+    assert_eq!(download(&api, &id, "path=../data.key").status, 404);
+
+    let escaping = json!({ "name": "bad", "trigger": manual(), "action": keeping(&["../data.key"], "true") });
+    let refused = api.post("/api/scheduled-tasks", &escaping).expect(422);
+    assert_eq!(refused["errors"][0]["pointer"], "/action/artifacts/0");
+}
+
+#[test]
+fn archived_artifacts_are_encrypted_outlive_their_node_and_are_erased_with_their_tenant() {
+    let variables = vec![("ESCAPEMENT__STORAGE__ARCHIVE", ".")];
+    let mut cluster = Cluster::start_with(3, Settings { variables, ..Settings::default() });
+    let token = cluster.mint("gil", "globex", &["admin"]);
+    let (_, id) = keep_file(&cluster.any().with_token(&token), "theirs");
+    let node = worker_of(&await_status(&cluster.any().with_token(&token), &id, "succeeded")).expect("a node");
+    let archive = cluster.scratch_dir().join(format!("node-{node}"));
+    until("only the index is on the node", || files(&cluster.data(node)).len() == 1);
+    for file in files(&archive) {
+        assert!(!String::from_utf8_lossy(&fs::read(file).expect("readable")).contains("confidential"));
+    }
+
+    cluster.kill(node);
+    let api = cluster.api(cluster.leader());
+    assert_eq!(download(&api.with_token(&token), &id, "path=file").body, "confidential content");
+    run_cli(&api, &["tenant", "delete", "globex", "--yes"], None).expect(0);
+    cluster.restart(node);
+    until("the node has erased the artifacts", || files(&cluster.data(node)).is_empty());
+    assert_eq!(files(&archive), [archive.join("artifacts/data.key")]);
+}
+
+#[test]
+fn artifacts_expire_unless_a_legal_hold_covers_their_task() {
+    let variables = vec![("ESCAPEMENT__EXECUTION__KEEP_ARTIFACTS", "1s")];
+    let cluster = Cluster::start_with(1, Settings { variables, ..Settings::default() });
+    let api = cluster.any();
+    let (task, _) = keep_file(&api, "held");
+    let hold = json!({ "task_id": task, "reason": "audit" }).to_string();
+    api.send("PUT", "/api/legal-holds/audit", &[], Some(&hold)).expect(201);
+    let held = run(&api, &task);
+    await_status(&api, &held, "succeeded");
+    let (_, free) = keep_file(&api, "free");
+    let gone = eventually("it has expired", || {
+        Some(download(&api, &free, "path=file")).filter(|reply| reply.status == 404)
+    });
+    assert!(gone.body.contains("execution.keep_artifacts"), "{}", gone.body);
+    assert_eq!(items(&api.get(&format!("/api/executions/{free}/artifacts"))).len(), 1);
+    assert_eq!(download(&api, &held, "path=file").body, "confidential content");
+}
