@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Runs tests for Escapement: all of them, and after a failure only those that failed.
 
-    run_tests.py [--directory DIR] [--junit FILE] COMMAND...
-        as the program of a task
+    run_tests.py [--directory DIR] [--junit FILE] [--report FILE] COMMAND...
+        as the program of a task; --report copies the JUnit XML to the file that the action's `junit` names
     run_tests.py serve [--listen IP:PORT] [--directory DIR] [--junit FILE] COMMAND...
         as a test engine that tasks call over HTTP with `"completion": "callback"`
 
@@ -51,6 +51,8 @@ MARK = "ESCAPEMENT_TEST_CAMPAIGN"
 STOPS = ((signal.SIGINT, 3.0), (signal.SIGTERM, 2.0), (signal.SIGKILL, 2.0))
 LOOK_SECONDS, HEARTBEAT_SECONDS, CALL_SECONDS = 0.2, 2.0, 5.0
 PROGRESS_PERCENT = 10
+# The counts that a retry carries over. `passed` includes `flaky`.
+SETTLED = ("passed", "skipped", "flaky")
 
 
 class Broken(Exception):
@@ -72,7 +74,34 @@ class Outcome:
     status: int
     line: str
     result: dict[str, Any] | None = None
-    failed_items: list[str] | None = None
+    failed_items: list[Any] | None = None
+
+
+@dataclass
+class Retry:
+    """The cases to repeat, and the counts of the cases that earlier attempts settled.
+
+    Only the failed items reach the next attempt, which may run on another machine, so the counts travel as their last element.
+    """
+
+    cases: list[str]
+    settled: dict[str, int] | None = None
+
+    @staticmethod
+    def of(items: object) -> Retry:
+        """Reads a list of retry items. Raises ValueError if it is not one."""
+        if not isinstance(items, list):
+            raise ValueError("the retry items are not a list")
+        settled = items[-1].get("settled") if items and isinstance(items[-1], dict) else None
+        if settled is None:
+            retry = Retry(items)
+        elif isinstance(settled, dict) and all(isinstance(settled.get(name), int) for name in SETTLED):
+            retry = Retry(items[:-1], settled)
+        else:
+            raise ValueError(f"`settled` in the retry items needs the numbers {', '.join(SETTLED)}")
+        if not all(isinstance(item, str) for item in retry.cases):
+            raise ValueError("the retry items are not names of test cases")
+        return retry
 
 
 # Results
@@ -143,12 +172,13 @@ class Runner:
     failed_status: int | None = None
     empty_status: int | None = None
 
-    def __init__(self, command: list[str], place: Path, junit: Path, retry: list[str]) -> None:
-        self.command, self.place, self.junit, self.retry = command, place, junit, retry
+    def __init__(self, command: list[str], place: Path, junit: Path, retry: Retry) -> None:
+        self.command, self.place, self.junit = command, place, junit
+        self.retry, self.settled = retry.cases, retry.settled
         self.environment = {**os.environ, MARK: str(place), "PYTHONUNBUFFERED": "1"}
         self.environment.pop("ESCAPEMENT_RETRY_ITEMS", None)
-        if retry:
-            self.environment["ESCAPEMENT_RETRY_ITEMS"] = encoded(retry).decode()
+        if self.retry:
+            self.environment["ESCAPEMENT_RETRY_ITEMS"] = encoded(self.retry).decode()
         self.prepare()
 
     def prepare(self) -> None:
@@ -259,15 +289,19 @@ def encoded(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
 
 
+def report_path(junit: Path | None, place: Path) -> Path:
+    return (junit or place / "junit.xml").absolute()
+
+
 def run_campaign(
-    command: list[str], junit: Path | None, retry: list[str], place: Path, watch: Callable[[int | None], None] | None = None
+    command: list[str], junit: Path | None, retry: Retry, place: Path, watch: Callable[[int | None], None] | None = None
 ) -> Outcome:
     """Runs the tests, or those to be retried. With `watch`, which is told how far they are, their output goes to a file."""
     begun = time.monotonic()
     kind = kind_of_runner(command)
     if kind is Runner and not junit:
         return Outcome(BROKEN, f"`{command[0]}` is neither pytest nor `cargo nextest run`: name the JUnit XML that it writes with --junit")
-    report = (junit or place / "junit.xml").absolute()
+    report = report_path(junit, place)
     try:
         # Results of an earlier campaign are not to be taken for those of this one.
         report.unlink(missing_ok=True)
@@ -345,10 +379,27 @@ def judge(runner: Runner, status: int, seconds: float) -> Outcome:
     return outcome_of(runner, cases, failures, seconds)
 
 
+def counts_of(runner: Runner, cases: list[Case]) -> dict[str, int]:
+    """Counts the cases that passed or were skipped, in this attempt and the earlier ones."""
+    requested = set(runner.retry)
+    repeated = [case.state for case in cases if runner.item(case) in requested]
+    others = [case.state for case in cases if runner.item(case) not in requested]
+    count = {"passed": others.count("passed"), "skipped": others.count("skipped"), "flaky": 0}
+    if runner.settled:
+        # A runner may repeat more than it was asked to. Those cases are counted already, unless they fail now.
+        count = {name: runner.settled[name] for name in SETTLED}
+        count["passed"] = max(0, count["passed"] - others.count("failed"))
+        count["flaky"] = min(count["flaky"], count["passed"])
+    count["passed"] += repeated.count("passed")
+    count["flaky"] += repeated.count("passed")
+    count["skipped"] += repeated.count("skipped")
+    return count
+
+
 def outcome_of(runner: Runner, cases: list[Case], failures: list[tuple[str | None, Case]], seconds: float) -> Outcome:
     """Tells what fits of the results, and what the next attempt is to run."""
-    count = {state: sum(case.state == state for case in cases) for state in ("passed", "skipped")}
-    result: dict[str, Any] = {"passed": count["passed"], "failed": len(failures), "skipped": count["skipped"], "seconds": round(seconds, 3)}
+    count = counts_of(runner, cases)
+    result: dict[str, Any] = {"passed": count["passed"], "failed": len(failures), **count, "seconds": round(seconds, 3)}
     line = f"{len(failures)} of {count['passed'] + count['skipped'] + len(failures)} tests failed"
     if not failures:
         return Outcome(PASSED, line, result)
@@ -364,8 +415,8 @@ def outcome_of(runner: Runner, cases: list[Case], failures: list[tuple[str | Non
             break
         result["failures"].append(entry)
 
-    items = [item for item, _ in failures if item]
-    if len(items) < len(failures):
+    items = [*(item for item, _ in failures), {"settled": count}]
+    if None in items:
         why = "some failed before their cases were known"
     elif not runner.retry and not runner.is_complete():
         why = "the runner stopped before it had run all"
@@ -391,14 +442,23 @@ def end_on_signals() -> None:
 # As a program
 
 
-def run_as_program(command: list[str], junit: Path | None) -> int:
+def copy_report(source: Path, target: Path) -> None:
+    """Copies the report, if there is one. Escapement reports a missing one itself."""
+    if source.is_file() and source.resolve() != target.resolve():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, target)
+
+
+def run_as_program(command: list[str], junit: Path | None, report: Path | None) -> int:
     end_on_signals()
-    retry = json.loads(os.environ.get("ESCAPEMENT_RETRY_ITEMS", "[]"))
+    retry = Retry.of(json.loads(os.environ.get("ESCAPEMENT_RETRY_ITEMS", "[]")))
     with tempfile.TemporaryDirectory() as place:
         try:
             outcome = run_campaign(command, junit, retry, Path(place))
         except Stopped:
             outcome = Outcome(BROKEN, "the campaign was stopped")
+        if report:
+            copy_report(report_path(junit, Path(place)), report)
     file = os.environ.get("ESCAPEMENT_RESULT_FILE")
     if outcome.result and file:
         Path(file).write_bytes(encoded(outcome.result))
@@ -406,8 +466,9 @@ def run_as_program(command: list[str], junit: Path | None) -> int:
         print(encoded(outcome.result).decode(), flush=True)
     print(f"run_tests: {outcome.line}", file=sys.stderr)
     file = os.environ.get("ESCAPEMENT_FAILED_ITEMS_FILE")
-    if file and outcome.failed_items:
-        Path(file).write_bytes(encoded(outcome.failed_items))
+    if file and outcome.status != PASSED:
+        # Even an empty list is written. Without one, Escapement would take the failed cases from the action's `junit`.
+        Path(file).write_bytes(encoded(outcome.failed_items or []))
     return outcome.status
 
 
@@ -417,7 +478,7 @@ def run_as_program(command: list[str], junit: Path | None) -> int:
 class Campaign(threading.Thread):
     """One attempt that Escapement asked for: runs the tests and reports."""
 
-    def __init__(self, url: str, token: str, retry: list[str], engine: Engine, earlier: Campaign | None) -> None:
+    def __init__(self, url: str, token: str, retry: Retry, engine: Engine, earlier: Campaign | None) -> None:
         # The thread that takes the call ends with the program; this one has it wait until the runner is stopped.
         super().__init__(daemon=False)
         self.url, self.token, self.retry, self.engine, self.earlier = url, token, retry, engine, earlier
@@ -501,7 +562,7 @@ class Engine(ThreadingHTTPServer):
         self.campaigns: dict[str, Campaign] = {}
         self.changing = threading.Lock()
 
-    def begin(self, execution: str, url: str, token: str, retry: list[str]) -> None:
+    def begin(self, execution: str, url: str, token: str, retry: Retry) -> None:
         with self.changing:
             self.campaigns = {key: one for key, one in self.campaigns.items() if one.is_alive()}
             campaign = Campaign(url, token, retry, self, self.campaigns.get(execution))
@@ -526,11 +587,12 @@ class Call(BaseHTTPRequestHandler):
             return self.answer(400, 'these headers are missing: the task\'s action needs "completion": "callback"')
         try:
             body = json.loads(self.rfile.read(int(length)) or "{}")
-            retry = body.get("retry_items", []) if isinstance(body, dict) else []
         except ValueError:
             return self.answer(400, "the body is no JSON")
-        if not (isinstance(retry, list) and all(isinstance(item, str) for item in retry)):
-            return self.answer(400, "`retry_items` is no list of texts")
+        try:
+            retry = Retry.of(body.get("retry_items", []) if isinstance(body, dict) else [])
+        except ValueError as error:
+            return self.answer(400, str(error))
         self.answer(202, "the campaign begins")
         self.server.begin(execution, url, token, retry)
 
@@ -576,6 +638,9 @@ def main() -> int:
     parser.add_argument("--junit", type=Path)
     if serves:
         parser.add_argument("--listen", default="127.0.0.1:7080")
+    else:
+        # Resolved now, so that it is relative to the action's working directory and not to --directory.
+        parser.add_argument("--report", type=lambda text: Path(text).absolute())
     parser.add_argument("command", nargs=argparse.REMAINDER)
     told = parser.parse_args(words[serves:])
     command = told.command[told.command[:1] == ["--"]:]
@@ -587,7 +652,7 @@ def main() -> int:
     except OSError as error:
         print(f"run_tests: {error}", file=sys.stderr)
         return BROKEN
-    return serve(told.listen, command, told.junit) if serves else run_as_program(command, told.junit)
+    return serve(told.listen, command, told.junit) if serves else run_as_program(command, told.junit, told.report)
 
 
 # As a plugin of pytest, beside the files of its campaign

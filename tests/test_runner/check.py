@@ -95,10 +95,12 @@ class Check:
         body = {"name": name, "trigger": trigger or {"type": "manual"}, "action": action, "retry": RETRY, **more}
         return self.api.ask("POST", "/api/scheduled-tasks/", body)["id"]
 
-    def program(self, name, words, **more):
+    def program(self, name, words, junit=None, **more):
         """A task whose program is the adapter."""
         environment = {"RAN": str(self.place / f"{name}.ran")}
         action = {"type": "process", "program": self.python, "args": [str(RUN_TESTS), *words], "env": environment}
+        if junit:
+            action.update(junit=junit, args=[str(RUN_TESTS), "--report", junit, *words])
         return self.task(name, action, **more)
 
     @contextlib.contextmanager
@@ -131,7 +133,33 @@ class Check:
         same(f"{name} ended", (ended["status"], len(ended["attempts"])), ("succeeded", 2))
         ran = (self.place / f"{name}.ran").read_text().splitlines()
         same(f"{name} ran", (len(ran), len(set(ran)), ran[20:]), (20 + FAILING, 20, ran[:FAILING]))
+        result = ended["result"]
+        same(f"the result of {name}", (result["passed"], result["flaky"], result["failed"]), (20, FAILING, 0))
         return ended
+
+    def cases(self, execution, **wanted):
+        """Checks the counts of the cases that the node merged, and returns the names of the flaky ones."""
+        found = self.api.ask("GET", f"/api/executions/{execution}/tests")
+        same("problems with the reports", found["problems"], [])
+        same("the merged cases", {name: found["counts"][name] for name in wanted}, wanted)
+        return [case["name"] for case in found["items"] if case["status"] == "flaky"]
+
+    def with_junit(self):
+        """pytest by itself, without the adapter; then the adapter with a pytest that stops at the first failure."""
+        _, directory, program, *words = self.suite("plain", SUITE)
+        action = {"type": "process", "program": program, "args": [*words, "--junitxml=report.xml"], "junit": "report.xml"}
+        task = self.task("plain", {**action, "directory": directory, "env": {"RAN": str(self.place / "plain.ran")}})
+        execution = self.run(task)
+        same("plain pytest ended", self.ended(execution)["status"], "succeeded")
+        flaky = self.cases(execution, total=20, passed=20, flaky=FAILING)
+        same("a flaky case", "test_it::test_fails_once[a blank]" in flaky, True)
+        ranked = self.api.ask("GET", f"/api/scheduled-tasks/{task}/tests/flaky")["items"]
+        same("the flakiest cases", [case["name"] for case in ranked], flaky)
+        once = SUITE.replace('["a blank", ', '["a blank"] or [')
+        execution = self.run(self.program("early", [*self.suite("early", once), "-x"], junit="report.xml"))
+        same("pytest -x ended", self.ended(execution)["status"], "succeeded")
+        self.cases(execution, total=17, passed=17, flaky=1)
+        print("with junit: the results of all attempts were merged")
 
     def waits(self, name, task):
         """Runs a test that waits; returns the execution and the processes."""
@@ -150,7 +178,7 @@ class Check:
     def as_program(self):
         self.api.ask("PUT", "/api/pools/staging", {"capacity": 1})
         held = {"resources": {"staging": 1}}
-        nightly = self.program("nightly", self.suite("nightly", SUITE), **held)
+        nightly = self.program("nightly", self.suite("nightly", SUITE), junit="out/report.xml", **held)
         # One attempt: between two of them the environment would be free, and not cleaned up.
         broken = self.program("broken", ["no-such-directory/pytest"], retry={"max_attempts": 1}, **held)
         order = self.place / "order"
@@ -158,7 +186,7 @@ class Check:
         for task in (nightly, broken):
             self.task(f"clean up {task}", clean, {"type": "after", "tasks": [task], "condition": "all_done"}, priority=9, **held)
         next_one = self.task("next", {"type": "process", "shell": f"echo next >> {order}"}, **held)
-        self.retried("nightly", self.run(nightly))
+        self.cases(self.retried("nightly", self.run(nightly))["id"], total=20, passed=20, flaky=FAILING)
         until("it was cleaned up", order.exists)
         # Both wait for the environment, and the clean-up comes last.
         self.api.ask("PUT", "/api/pools/staging", {"capacity": 0})
@@ -173,8 +201,6 @@ class Check:
     def over_http(self):
         with self.engine("called", self.suite("called", SUITE)) as task:
             ended = self.retried("called", self.run(task))
-            result = ended["result"]
-            same("its result", (result["passed"], result["failed"]), (FAILING, 0))
             same("its first attempt", ended["attempts"][0]["error"].split(":")[0], f"{FAILING} of 20 tests failed")
         with self.engine("called endless", self.suite("called endless", ENDLESS)) as task:
             self.cancelled("called endless", task)
@@ -237,8 +263,16 @@ class Check:
         words = ["--directory", str(crate), "cargo", "nextest", "run", "--filterset", "all()"]
         environment = {"CARGO_TARGET_DIR": str(crate / "target")}
         items = self.adapter(1, "1 of 2 tests failed", *words, **environment)
-        same("what failed", json.loads(items), ["sample fails"])
-        self.adapter(0, "0 of 1 tests failed", *words, ESCAPEMENT_RETRY_ITEMS=items, FIXED="1", **environment)
+        same("what failed", json.loads(items), ["sample fails", {"settled": {"passed": 1, "skipped": 0, "flaky": 0}}])
+        self.adapter(0, "0 of 2 tests failed", *words, ESCAPEMENT_RETRY_ITEMS=items, FIXED="1", **environment)
+        # As a task, where only the second attempt sets FIXED.
+        environment.update({name: os.environ[name] for name in ("PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME") if name in os.environ})
+        fixed = ["-c", '[ "$ESCAPEMENT_ATTEMPT" = 1 ] || export FIXED=1; exec "$@"', "sh"]
+        arguments = [*fixed, self.python, str(RUN_TESTS), "--report", "report.xml", *words]
+        action = {"type": "process", "program": "/bin/sh", "args": arguments, "env": environment, "junit": "report.xml"}
+        execution = self.run(self.task("nextest", action))
+        same("cargo nextest ended", self.ended(execution)["status"], "succeeded")
+        same("its flaky cases", self.cases(execution, total=2, passed=2), ["sample::fails"])
         print("cargo nextest: what failed ran again")
 
 
@@ -251,6 +285,7 @@ def main(binary):
         with released.Nodes(binary, place) as nodes:
             check = Check(released.one_node(nodes), place)
             check.as_program()
+            check.with_junit()
             check.over_http()
             check.awkward()
             check.nextest()

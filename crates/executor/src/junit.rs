@@ -1,0 +1,144 @@
+//! Test reports in `JUnit` XML: reads those of an attempt, and decides what they mean for it.
+//!
+//! The node that ran an attempt parses its reports once, and stores the masked results as one more artifact.
+//! Does not contain: finding and opening the reports (see the guardian), or merging attempts (see the service).
+
+mod collector;
+mod results;
+#[cfg(test)]
+mod tests;
+mod verdict;
+mod xml;
+
+use std::io::{self, Read};
+
+use bytes::{Buf as _, Bytes};
+use escapement_actors::ports::{AttemptEnd, AttemptOrder};
+use escapement_domain::task::action::Action;
+use tokio::sync::{mpsc, oneshot};
+
+use self::collector::Collector;
+pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
+use self::verdict::RetryItems;
+use crate::mask::Mask;
+
+/// The path of the artifact that holds an attempt's [`AttemptResults`] as JSON.
+pub const RESULTS_PATH: &str = ".escapement/test-results.json";
+
+/// Chunks that may wait for the parser.
+const QUEUED_CHUNKS_MAX: usize = 4;
+
+/// The input of the parser's thread.
+enum Input {
+    /// A report with this path starts. An empty chunk ends it.
+    Report(String),
+    Chunk(Bytes),
+    Problem(String),
+}
+
+/// Parses the reports of one attempt while they arrive. A separate thread does the work, because a large report
+/// would delay the other attempts of the node.
+pub(crate) struct ReportReader<'a> {
+    pattern: &'a str,
+    items: RetryItems<'a>,
+    input: mpsc::Sender<Input>,
+    parser: oneshot::Receiver<Collector>,
+    has_input: bool,
+}
+
+impl<'a> ReportReader<'a> {
+    /// The reader for an attempt, if its action has `junit`.
+    pub(crate) fn of(order: &'a AttemptOrder, has_named_items: bool, mask: &Mask) -> Option<Self> {
+        let Action::Process(action) = &order.action else { return None };
+        let items = RetryItems { given: order.retry_items.as_deref(), are_named_by_program: has_named_items };
+        Some(Self::new(action.junit.as_deref()?, items, mask.clone()))
+    }
+
+    fn new(pattern: &'a str, items: RetryItems<'a>, mask: Mask) -> Self {
+        let (input, mut receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
+        let parser = on_thread(move || {
+            let mut collector = Collector::new(mask);
+            while let Some(input) = receiver.blocking_recv() {
+                match input {
+                    Input::Report(path) => {
+                        collector.read(&path, Chunks { receiver: &mut receiver, chunk: Some(Bytes::new()) });
+                    }
+                    Input::Problem(problem) => collector.add_problem(problem),
+                    // The rest of a report that has an error.
+                    Input::Chunk(_) => {}
+                }
+            }
+            collector
+        });
+        Self { pattern, items, input, parser, has_input: false }
+    }
+
+    /// Starts the next report.
+    pub(crate) async fn begin(&mut self, path: &str) {
+        self.send(Input::Report(path.to_owned())).await;
+    }
+
+    /// Continues the current report. An empty chunk ends it.
+    pub(crate) async fn write(&mut self, chunk: &[u8]) {
+        self.send(Input::Chunk(Bytes::copy_from_slice(chunk))).await;
+    }
+
+    /// Records that a report may be missing from the results.
+    pub(crate) async fn add_problem(&mut self, problem: String) {
+        self.write(&[]).await;
+        self.send(Input::Problem(problem)).await;
+    }
+
+    async fn send(&mut self, input: Input) {
+        self.has_input = true;
+        // This fails only if the parser's thread is gone, which `finish` reports.
+        let _ = self.input.send(input).await;
+    }
+
+    /// Applies the results to the attempt's end, and returns them in their stored form. `note` gets the lines
+    /// for the attempt's output.
+    pub(crate) async fn finish(mut self, end: &mut AttemptEnd, mut note: impl FnMut(String)) -> Vec<u8> {
+        if !self.has_input {
+            self.add_problem(format!("this attempt wrote no test report that matches `{}`", self.pattern))
+                .await;
+        }
+        drop(self.input);
+        let results = match self.parser.await {
+            Ok(collector) => collector.finish(matches!(end, AttemptEnd::Succeeded { .. })),
+            Err(_) => AttemptResults {
+                cases: Vec::new(),
+                problems: vec!["internal error while reading the test reports".into()],
+            },
+        };
+        *end = verdict::apply(&results, end.clone(), self.items, &mut note);
+        // Strings and integers always serialize.
+        let stored = on_thread(move || serde_json::to_vec(&results).unwrap_or_default());
+        stored.await.unwrap_or_default()
+    }
+}
+
+/// Runs `work` on a new thread. The receiver fails if no thread can be spawned.
+fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    let (sender, receiver) = oneshot::channel();
+    let _ = std::thread::Builder::new().spawn(move || drop(sender.send(work())));
+    receiver
+}
+
+/// The chunks of one report.
+struct Chunks<'a> {
+    receiver: &'a mut mpsc::Receiver<Input>,
+    /// The unread part of the current chunk, or `None` at the end of the report.
+    chunk: Option<Bytes>,
+}
+
+impl Read for Chunks<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.as_ref().is_some_and(Bytes::is_empty) {
+            self.chunk = match self.receiver.blocking_recv() {
+                Some(Input::Chunk(chunk)) if !chunk.is_empty() => Some(chunk),
+                _ => None,
+            };
+        }
+        self.chunk.as_mut().map_or(Ok(0), |chunk| chunk.reader().read(buffer))
+    }
+}

@@ -1,0 +1,160 @@
+//! Combines the reports of one attempt into its results.
+//!
+//! Invariants: every text is masked before it is truncated. The results are bounded, and failures are the
+//! last to be dropped.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use sha2::{Digest as _, Sha256};
+
+use super::results::{AttemptResults, CaseResult, CaseStatus};
+use super::xml::{self, Entry, TEXT_BYTES_MAX};
+use crate::mask::{Ending, Mask};
+
+/// Bytes of a case's name.
+const NAME_BYTES_MAX: usize = 1_000;
+/// Bytes of a case's message.
+const MESSAGE_BYTES_MAX: usize = 2_000;
+/// Bytes of all messages of an attempt. Later cases are stored without one.
+const MESSAGES_BYTES_MAX: usize = 1 << 20;
+/// Bytes of the names of an attempt's cases, each with [`CASE_OVERHEAD_BYTES`].
+const CASES_BYTES_MAX: usize = 24 << 20;
+/// The part of [`CASES_BYTES_MAX`] that only failed and flaky cases may use.
+const FAILURES_RESERVE_BYTES: usize = 4 << 20;
+const CASE_OVERHEAD_BYTES: usize = 56;
+/// Problems that are listed individually, and the bytes of each.
+const PROBLEMS_MAX: usize = 10;
+const PROBLEM_BYTES_MAX: usize = 500;
+
+/// The results of an attempt while its reports are read.
+pub(super) struct Collector {
+    mask: Mask,
+    cases: BTreeMap<String, Case>,
+    case_bytes: usize,
+    message_bytes: usize,
+    omitted_cases: usize,
+    problems: Vec<String>,
+    omitted_problems: usize,
+}
+
+/// All entries with one name.
+#[derive(Default)]
+struct Case {
+    has_failed: bool,
+    has_passed: bool,
+    was_flaky: bool,
+    duration_ms: Option<u64>,
+    message: Option<String>,
+}
+
+impl Collector {
+    pub(super) fn new(mask: Mask) -> Self {
+        Self {
+            mask,
+            cases: BTreeMap::new(),
+            case_bytes: 0,
+            message_bytes: 0,
+            omitted_cases: 0,
+            problems: Vec::new(),
+            omitted_problems: 0,
+        }
+    }
+
+    /// Adds the cases of a report, as far as it is readable.
+    pub(super) fn read(&mut self, path: &str, file: impl Read) {
+        if let Err(error) = xml::read(file, &mut |entry| self.add(entry)) {
+            self.add_problem(format!("cannot read {path}: {error}"));
+        }
+    }
+
+    /// Records why the results may be incomplete.
+    pub(super) fn add_problem(&mut self, problem: String) {
+        if self.problems.len() < PROBLEMS_MAX {
+            self.problems.push(truncated(&self.mask.text(problem), PROBLEM_BYTES_MAX));
+        } else {
+            self.omitted_problems += 1;
+        }
+    }
+
+    fn add(&mut self, entry: Entry) {
+        let Entry { name, status, duration_ms, summary, text } = entry;
+        let name = bounded_name(self.mask.text(name));
+        let is_failure = matches!(status, CaseStatus::Failed | CaseStatus::Flaky);
+        if !self.cases.contains_key(&name) {
+            let bytes = self.case_bytes + name.len() + CASE_OVERHEAD_BYTES;
+            if bytes + if is_failure { 0 } else { FAILURES_RESERVE_BYTES } > CASES_BYTES_MAX {
+                self.omitted_cases += 1;
+                return;
+            }
+            self.case_bytes = bytes;
+        }
+        let case = self.cases.entry(name).or_default();
+        let is_first_cause = status != CaseStatus::Passed && !case.has_failed && !case.was_flaky;
+        // Thousands of skipped cases must not use up the space for the messages of failures.
+        if is_first_cause && self.message_bytes < MESSAGES_BYTES_MAX / if is_failure { 1 } else { 4 } {
+            case.message = message(&self.mask, summary, text, is_failure);
+            self.message_bytes += case.message.as_ref().map_or(0, String::len);
+        }
+        case.has_failed |= status == CaseStatus::Failed;
+        case.has_passed |= matches!(status, CaseStatus::Passed | CaseStatus::Flaky);
+        case.was_flaky |= status == CaseStatus::Flaky;
+        case.duration_ms = case.duration_ms.max(duration_ms);
+    }
+
+    pub(super) fn finish(mut self, has_program_succeeded: bool) -> AttemptResults {
+        if self.omitted_problems > 0 {
+            self.problems.push(format!("{} more reports cannot be read", self.omitted_problems));
+        }
+        if self.omitted_cases > 0 {
+            let (stored, omitted) = (self.cases.len(), self.omitted_cases);
+            self.problems.push(format!("too many test cases: {stored} are stored, and {omitted} are not"));
+        }
+        let result = |(name, case): (String, Case)| {
+            let status = match (case.has_failed, case.has_passed) {
+                // The name is that of a test which the runner repeated (gotestsum), or of two tests (Jest).
+                // Only the exit code tells them apart.
+                (true, true) if has_program_succeeded => CaseStatus::Flaky,
+                (true, _) => CaseStatus::Failed,
+                (false, true) if case.was_flaky => CaseStatus::Flaky,
+                (false, true) => CaseStatus::Passed,
+                (false, false) => CaseStatus::Skipped,
+            };
+            let message = case.message.filter(|_| status != CaseStatus::Passed);
+            CaseResult { name, status, duration_ms: case.duration_ms, message }
+        };
+        AttemptResults { cases: self.cases.into_iter().map(result).collect(), problems: self.problems }
+    }
+}
+
+/// Combines the `message` attribute with the element's text. Runners put the useful part in either.
+fn message(mask: &Mask, summary: String, text: String, is_failure: bool) -> Option<String> {
+    let ending = if text.len() < TEXT_BYTES_MAX { Ending::Complete } else { Ending::Truncated };
+    let text = mask.bytes(text.into_bytes(), ending);
+    let (summary, text) = (mask.text(summary), String::from_utf8_lossy(&text));
+    let message = match (summary.trim(), text.trim()) {
+        ("", "") => return None,
+        // The Go runners write `Failed` for every failure.
+        ("" | "Failed", text) if !text.is_empty() => text.to_owned(),
+        (summary, text) if text.is_empty() || !is_failure => summary.to_owned(),
+        (summary, text) if text.lines().next().is_some_and(|line| line.contains(summary)) => text.to_owned(),
+        (summary, text) => format!("{summary}\n\n{text}"),
+    };
+    Some(truncated(&message, MESSAGE_BYTES_MAX))
+}
+
+/// Truncates a long name. A digest keeps it distinct from names with the same start.
+fn bounded_name(name: String) -> String {
+    if name.len() <= NAME_BYTES_MAX {
+        return name;
+    }
+    let digest = format!("{:x}", Sha256::digest(&name));
+    format!("{}{}", truncated(&name, NAME_BYTES_MAX - 16), &digest[..16])
+}
+
+fn truncated(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_owned();
+    }
+    format!("{}…", &text[..text.floor_char_boundary(bytes_max - '…'.len_utf8())])
+}

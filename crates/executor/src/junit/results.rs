@@ -1,0 +1,119 @@
+//! The test results of one attempt, as they are stored.
+
+use serde::{Deserialize, Serialize};
+
+/// How a test case ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CaseStatus {
+    /// It failed, or its setup or teardown did.
+    Failed,
+    /// It failed and then passed.
+    Flaky,
+    /// It passed and never failed.
+    Passed,
+    /// It did not run.
+    Skipped,
+}
+
+impl CaseStatus {
+    /// Every status, the most urgent first.
+    pub const ALL: [Self; 4] = [Self::Failed, Self::Flaky, Self::Passed, Self::Skipped];
+
+    /// The name that the API uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Flaky => "flaky",
+            Self::Passed => "passed",
+            Self::Skipped => "skipped",
+        }
+    }
+
+    /// The status of a case after a later attempt. Some runners report the cases that a retry filters out as
+    /// skipped, so a skip never replaces a result.
+    #[must_use]
+    pub fn followed_by(self, later: Self) -> Self {
+        match (self, later) {
+            (earlier, Self::Skipped) => earlier,
+            (Self::Failed | Self::Flaky, Self::Passed) => Self::Flaky,
+            (_, later) => later,
+        }
+    }
+}
+
+/// One test case in one attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaseResult {
+    /// `classname::name`, or the name alone if the report has no other class name.
+    pub name: String,
+    /// How it ended.
+    pub status: CaseStatus,
+    /// Its duration, if the report has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
+    /// Why it failed or was skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// The content of all reports of one attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptResults {
+    /// The cases, ordered by name.
+    pub cases: Vec<CaseResult>,
+    /// Why the list may be incomplete.
+    pub problems: Vec<String>,
+}
+
+/// Numbers of test cases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CaseCounts {
+    /// Cases that passed in the end, including the flaky ones.
+    pub passed: usize,
+    /// Cases that failed in the end.
+    pub failed: usize,
+    /// Cases that did not run.
+    pub skipped: usize,
+    /// Cases that failed and then passed.
+    pub flaky: usize,
+}
+
+impl CaseCounts {
+    /// Counts one case.
+    pub fn add(&mut self, status: CaseStatus) {
+        match status {
+            CaseStatus::Failed => self.failed += 1,
+            CaseStatus::Skipped => self.skipped += 1,
+            CaseStatus::Passed | CaseStatus::Flaky => self.passed += 1,
+        }
+        self.flaky += usize::from(status == CaseStatus::Flaky);
+    }
+
+    /// The number of all cases.
+    #[must_use]
+    pub fn total(self) -> usize {
+        self.passed + self.failed + self.skipped
+    }
+}
+
+impl FromIterator<CaseStatus> for CaseCounts {
+    fn from_iter<I: IntoIterator<Item = CaseStatus>>(statuses: I) -> Self {
+        let mut counts = Self::default();
+        for status in statuses {
+            counts.add(status);
+        }
+        counts
+    }
+}
+
+impl std::fmt::Display for CaseCounts {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} passed", self.passed)?;
+        if self.flaky > 0 {
+            write!(formatter, " ({} flaky)", self.flaky)?;
+        }
+        write!(formatter, ", {} failed, {} skipped", self.failed, self.skipped)
+    }
+}

@@ -1,0 +1,239 @@
+//! Reports as the common runners write them, hostile reports, and their effect on an attempt.
+
+use escapement_actors::ports::{AttemptEnd, AttemptFailure};
+use escapement_domain::execution::failure::FailureClass;
+
+use super::CaseStatus::{Failed, Flaky, Passed, Skipped};
+use super::collector::Collector;
+use super::{AttemptResults, CaseStatus, ReportReader, RetryItems, verdict};
+use crate::failure;
+use crate::mask::Mask;
+
+const SUCCEEDED: AttemptEnd = AttemptEnd::Succeeded { result: None };
+
+fn read_masked(report: impl AsRef<[u8]>, secrets: &[&str], has_succeeded: bool) -> AttemptResults {
+    let mut collector = Collector::new(Mask::of(secrets.iter().copied()));
+    collector.read("report.xml", report.as_ref());
+    collector.finish(has_succeeded)
+}
+
+fn read(report: impl AsRef<[u8]>) -> AttemptResults {
+    read_masked(report, &[], false)
+}
+
+fn suite(cases: &str) -> String {
+    format!("<testsuite>{cases}</testsuite>")
+}
+
+fn statuses(results: &AttemptResults) -> Vec<(&str, CaseStatus)> {
+    assert_eq!(results.problems, [""; 0]);
+    results.cases.iter().map(|case| (&*case.name, case.status)).collect()
+}
+
+fn message(results: &AttemptResults, index: usize) -> &str {
+    results.cases[index].message.as_deref().unwrap_or_default()
+}
+
+fn exited(code: i32) -> AttemptEnd {
+    failure(FailureClass::ExitCode(code), format!("exit code {code}")).into()
+}
+
+fn judge(report: &str, end: AttemptEnd, items: RetryItems<'_>) -> (AttemptFailure, Vec<String>) {
+    let mut notes = Vec::new();
+    match verdict::apply(&read(report), end, items, &mut |note| notes.push(note)) {
+        AttemptEnd::Failed(failure) => (failure, notes),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn pytest_reports_a_failed_teardown_as_a_second_case() {
+    let results = read(
+        r#"<?xml version="1.0" encoding="utf-8"?><testsuites><testsuite name="pytest" tests="9">
+        <testcase classname="shop" name="pay[a&lt;b]" time="0.023"><failure message="timed out&#10;assert 0">&gt; assert 0</failure></testcase>
+        <testcase classname="shop" name="pay[a&lt;b]" time="0.001"><error message="failed on teardown"/></testcase>
+        <testcase classname="shop" name="later"><skipped type="pytest.skip" message="not yet">shop.py:5: not yet</skipped></testcase>
+        <testcase classname="shop.Cart" name="add"><properties><property name="a" value="b"/></properties></testcase>
+        <testcase classname="" name="broken_module"><error message="collection failure"/></testcase>
+        </testsuite></testsuites>"#,
+    );
+    let expected = [
+        ("broken_module", Failed),
+        ("shop.Cart::add", Passed),
+        ("shop::later", Skipped),
+        ("shop::pay[a<b]", Failed),
+    ];
+    assert_eq!(statuses(&results), expected);
+    assert_eq!(message(&results, 2), "not yet");
+    assert_eq!(message(&results, 3), "timed out\nassert 0\n\n> assert 0");
+    assert_eq!(results.cases[3].duration_ms, Some(23));
+}
+
+#[test]
+fn nextest_and_surefire_report_their_own_retries() {
+    let results = read(suite(
+        r#"<testcase name="a" classname="s"><flakyFailure message="panicked">panicked: first
+             <system-out>noise</system-out></flakyFailure><system-out>noise</system-out></testcase>
+           <testcase name="b" classname="s" time="1,234.5"><flakyError message="refused">
+             <stackTrace><![CDATA[IOException: refused]]></stackTrace></flakyError></testcase>
+           <testcase name="c" classname="s" time="0,25"><failure message="one"/><rerunFailure message="two">x</rerunFailure></testcase>"#,
+    ));
+    assert_eq!(statuses(&results), [("s::a", Flaky), ("s::b", Flaky), ("s::c", Failed)]);
+    let messages = [0, 1, 2].map(|index| message(&results, index));
+    assert_eq!(messages, ["panicked: first", "IOException: refused", "one"]);
+    let durations: Vec<_> = results.cases.iter().map(|case| case.duration_ms).collect();
+    assert_eq!(durations, [None, Some(1_234_500), Some(250)]);
+}
+
+#[test]
+fn a_name_that_failed_and_passed_is_flaky_only_if_the_program_succeeded() {
+    let go = suite(
+        r#"<testcase classname="a/b" name="TestPay/card"><failure message="Failed" type="">pay_test.go:9: no</failure></testcase>
+           <testcase classname="a/b" name="TestPay/card"></testcase>"#,
+    );
+    let results = read_masked(go, &[], true);
+    assert_eq!(statuses(&results), [("a/b::TestPay/card", Flaky)]);
+    assert_eq!(message(&results, 0), "pay_test.go:9: no");
+    let jest = suite(
+        r#"<testcase classname="cart adds" name="cart adds"><failure>Error: x</failure></testcase>
+           <testcase classname="cart adds" name="cart adds"/>"#,
+    );
+    assert_eq!(statuses(&read(jest)), [("cart adds", Failed)]);
+}
+
+#[test]
+fn other_encodings_are_decoded() {
+    let report = |label: &str| {
+        format!(r#"<?xml version="1.0" encoding="{label}"?>{}"#, suite("<testcase name='größe'/>"))
+    };
+    let utf16 = |mark: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        format!("{mark}{}", report("UTF-16")).encode_utf16().flat_map(bytes).collect()
+    };
+    for bytes in [
+        encoding_rs::WINDOWS_1252.encode(&report("ISO-8859-1")).0.into_owned(),
+        format!("\u{feff}{}", report("UTF-8")).into_bytes(),
+        report("UTF-16").into_bytes(),
+        utf16("\u{feff}", u16::to_le_bytes),
+        utf16("\u{feff}", u16::to_be_bytes),
+        utf16("", u16::to_le_bytes),
+        utf16("", u16::to_be_bytes),
+    ] {
+        assert_eq!(statuses(&read(&bytes)), [("größe", Passed)], "{bytes:?}");
+    }
+    let invalid = read(
+        b"<testsuite><testcase name='a\xff'><failure>\x1b[31m R&D &nbsp;</failure></testcase></testsuite>",
+    );
+    assert_eq!(statuses(&invalid), [("a\u{fffd}", Failed)]);
+    assert_eq!(message(&invalid, 0), "\u{1b}[31m R&D &nbsp;");
+}
+
+#[test]
+fn a_broken_report_is_a_problem_that_names_the_file() {
+    let entities = r#"<!DOCTYPE x [<!ENTITY a "aaaa"><!ENTITY b "&a;&a;">]><testsuite><testcase name="&b;"/></testsuite>"#;
+    for (report, expected) in [
+        ("", "empty"),
+        ("3 passed", "not XML"),
+        ("<html/>", "not JUnit XML"),
+        ("<testsuite><testcase name='a'></testsuite>", "invalid XML"),
+        ("<testsuite><testcase/></testsuite>", "no name"),
+        ("<?xml version='1.0' encoding='EBCDIC'?><testsuite/>", "`EBCDIC` is not supported"),
+        (entities, "entities"),
+        (&"<testsuite>".repeat(100), "nested"),
+    ] {
+        let results = read(report);
+        assert!(results.cases.is_empty(), "{report}");
+        let [problem] = &results.problems[..] else { panic!("{report}: {results:?}") };
+        assert!(problem.starts_with("cannot read report.xml: ") && problem.contains(expected), "{problem}");
+    }
+    let truncated = read("<testsuite><testcase name='a'/>");
+    assert_eq!((truncated.cases.len(), truncated.problems.len()), (1, 1));
+}
+
+#[test]
+fn secrets_are_masked_before_anything_is_truncated() {
+    let secret = "p&ss<word>-0123456789";
+    let escaped = "p&amp;ss&lt;word&#62;-0123456789";
+    let long = "x".repeat(1_990);
+    let report = suite(&format!(
+        r#"<testcase name="login[{escaped}]"><failure message="bad {escaped}"><![CDATA[{secret}]]></failure></testcase>
+           <testcase name="z"><failure>{long}{escaped}{long}</failure></testcase>"#
+    ));
+    let results = read_masked(report, &[secret], false);
+    assert_eq!(statuses(&results), [("login[***]", Failed), ("z", Failed)]);
+    assert_eq!(message(&results, 0), "bad ***\n\n***");
+    assert!(message(&results, 1).ends_with("x***xxxx…"), "{}", message(&results, 1));
+}
+
+#[test]
+fn long_names_stay_distinct_and_messages_are_bounded() {
+    let (name, text) = ("n".repeat(1_100), "t".repeat(2_500));
+    let case = |index| format!("<testcase name='{name}{index}'><failure>{text}</failure></testcase>");
+    let results = read(suite(&(0..600).map(case).collect::<String>()));
+    assert_eq!(statuses(&results).len(), 600);
+    assert!(results.cases.iter().all(|case| case.name.len() <= 1_000));
+    assert_eq!(results.cases.iter().filter(|case| case.message.is_some()).count(), 525);
+}
+
+#[test]
+fn failed_cases_fail_the_attempt_and_feed_its_retry() {
+    let report = suite("<testcase classname='c' name='a'><failure/></testcase><testcase name='b'/>");
+    let (ended, notes) = judge(&report, exited(1), RetryItems::default());
+    assert_eq!(ended.error, "exit code 1; 1 of 2 test cases failed: c::a");
+    assert_eq!(
+        (ended.class, ended.failed_items.as_deref()),
+        (FailureClass::ExitCode(1), Some(r#"["c::a"]"#))
+    );
+    assert_eq!(notes, ["junit: 1 passed, 1 failed, 0 skipped"]);
+
+    let (ended, _) = judge(&report, SUCCEEDED, RetryItems::default());
+    assert_eq!(ended.error, "exit code 0, but 1 of 2 test cases failed: c::a");
+    assert_eq!((ended.class, ended.failed_items.as_deref()), (FailureClass::Other, Some(r#"["c::a"]"#)));
+
+    let own = RetryItems { given: None, are_named_by_program: true };
+    assert_eq!(judge(&report, exited(1), own).0.failed_items, None);
+}
+
+#[test]
+fn incomplete_results_never_narrow_a_retry() {
+    let failed = "<testcase name='a'><failure/></testcase>";
+    let items = |report: &str, end| judge(report, end, RetryItems::default()).0.failed_items;
+    assert_eq!(items(&format!("<testsuite>{failed}"), exited(1)), None);
+    assert_eq!(items(&suite(failed), failure(FailureClass::Signal(9), "killed").into()), None);
+    let many: String =
+        (0..2_000).map(|index| format!("<testcase name='case {index}'><error/></testcase>")).collect();
+    let (ended, notes) = judge(&suite(&many), exited(1), RetryItems::default());
+    assert!(ended.failed_items.is_none() && notes[1].contains("repeats all cases"), "{notes:?}");
+}
+
+#[test]
+fn a_case_that_was_not_repeated_stays_in_the_retry() {
+    let report = suite("<testcase name='a'><failure/></testcase><testcase name='b'/>");
+    let items = |given| {
+        let given = RetryItems { given: Some(given), are_named_by_program: false };
+        judge(&report, exited(1), given).0.failed_items.unwrap_or_default()
+    };
+    assert_eq!(items(r#"["a","b","c"]"#), r#"["a","c"]"#);
+    assert_eq!(items(r#"["another notation"]"#), r#"["a"]"#);
+}
+
+#[tokio::test]
+async fn reports_arrive_in_chunks_and_a_broken_one_does_not_hide_the_next() {
+    let mut reader = ReportReader::new("*.xml", RetryItems::default(), Mask::default());
+    let broken = format!("<html>{}</html>", " ".repeat(20_000));
+    for (path, report) in [
+        ("a.xml", suite("<testcase name='é'/>")),
+        ("b.xml", broken),
+        ("c.xml", suite("<testcase name='c'/>")),
+    ] {
+        reader.begin(path).await;
+        for chunk in report.as_bytes().chunks(7).chain([&[][..]]) {
+            reader.write(chunk).await;
+        }
+    }
+    let mut end = SUCCEEDED;
+    let results: AttemptResults = serde_json::from_slice(&reader.finish(&mut end, drop).await).expect("JSON");
+    assert_eq!(results.cases.iter().map(|case| &*case.name).collect::<Vec<_>>(), ["c", "é"]);
+    assert!(
+        matches!(end, AttemptEnd::Failed(ended) if ended.error.starts_with("exit code 0, but cannot read b.xml"))
+    );
+}

@@ -1,0 +1,215 @@
+//! A streaming reader of `JUnit` XML.
+//!
+//! The format has no specification, so only the elements on which the common runners agree are interpreted,
+//! and their totals are ignored. Invariants: no entity is expanded and no other file is opened. Time is linear
+//! in the input, and memory is bounded by [`EVENT_BYTES_MAX`].
+
+use std::io::{self, BufReader, Read};
+
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use quick_xml::escape::resolve_xml_entity;
+use quick_xml::events::{BytesRef, BytesStart, Event};
+use quick_xml::{Reader, XmlVersion};
+
+use super::results::CaseStatus;
+
+/// Maximum size of one tag, or of one run of text, which the parser holds in memory.
+const EVENT_BYTES_MAX: u64 = 32 << 20;
+/// Maximum nesting of elements.
+const DEPTH_MAX: usize = 64;
+/// Bytes of a failure's text that are collected.
+pub(super) const TEXT_BYTES_MAX: usize = 8 * 1024;
+/// Bytes at the start of a file in which its XML declaration is searched.
+const DECLARATION_BYTES_MAX: u64 = 1_024;
+
+/// One `testcase` element. Its texts are not masked.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) name: String,
+    pub(super) status: CaseStatus,
+    pub(super) duration_ms: Option<u64>,
+    /// The `message` attribute of the element that decided the status.
+    pub(super) summary: String,
+    /// The text of that element, truncated to about [`TEXT_BYTES_MAX`].
+    pub(super) text: String,
+}
+
+/// Calls `visit` for each case of a report.
+///
+/// # Errors
+/// Why the rest of the report cannot be read. The cases before that point have been visited.
+pub(super) fn read(mut file: impl Read, visit: &mut dyn FnMut(Entry)) -> Result<(), String> {
+    let mut head = Vec::new();
+    file.by_ref().take(DECLARATION_BYTES_MAX).read_to_end(&mut head).map_err(|error| error.to_string())?;
+    // A byte order mark overrides the declaration. Invalid bytes are replaced.
+    let decoded = DecodeReaderBytesBuilder::new()
+        .encoding(Some(encoding_of(&head)?))
+        .bom_override(true)
+        .strip_bom(true)
+        .build(io::Cursor::new(head).chain(file));
+    let mut reader = Reader::from_reader(BufReader::new(decoded).take(EVENT_BYTES_MAX));
+    reader.config_mut().expand_empty_elements = true;
+    // Test output often reaches reports with an unescaped `&`.
+    reader.config_mut().allow_dangling_amp = true;
+    let mut document = Document::default();
+    let mut buffer = Vec::new();
+    loop {
+        buffer.clear();
+        reader.get_mut().set_limit(EVENT_BYTES_MAX);
+        let position = reader.buffer_position();
+        let event = reader.read_event_into(&mut buffer);
+        if reader.get_ref().limit() == 0 {
+            return Err(format!("the text at byte {position} is larger than {} MiB", EVENT_BYTES_MAX >> 20));
+        }
+        let accepted = match event {
+            Ok(Event::Eof) => return document.finish(),
+            Ok(event) => document.accept(&event, visit),
+            Err(error) => Err(format!("invalid XML: {error}")),
+        };
+        accepted.map_err(|error| format!("{error} (at byte {position})"))?;
+    }
+}
+
+/// The encoding of a file without a byte order mark (XML 1.0, appendix F).
+fn encoding_of(head: &[u8]) -> Result<&'static Encoding, String> {
+    match head {
+        [b'<', 0, ..] => return Ok(encoding_rs::UTF_16LE),
+        [0, b'<', ..] => return Ok(encoding_rs::UTF_16BE),
+        _ => {}
+    }
+    let Ok(Event::Decl(declaration)) = Reader::from_reader(head).read_event() else { return Ok(UTF_8) };
+    let Some(Ok(label)) = declaration.encoding() else { return Ok(UTF_8) };
+    // A declaration that is readable as ASCII is not UTF-16, whatever it says.
+    Encoding::for_label_no_replacement(&label)
+        .map(Encoding::output_encoding)
+        .ok_or_else(|| format!("the encoding `{}` is not supported", label.escape_ascii()))
+}
+
+/// The position in a report.
+#[derive(Default)]
+struct Document {
+    depth: usize,
+    has_root: bool,
+    /// The open `testcase`, with its depth.
+    case: Option<(usize, Entry)>,
+    /// Whether the open child of the case is the one that decided its status.
+    is_in_cause: bool,
+}
+
+impl Document {
+    fn accept(&mut self, event: &Event<'_>, visit: &mut dyn FnMut(Entry)) -> Result<(), String> {
+        match event {
+            Event::Start(element) => return self.open(element),
+            Event::End(_) => {
+                let depth = self.depth;
+                if let Some((_, entry)) = self.case.take_if(|(at, _)| *at == depth) {
+                    visit(entry);
+                }
+                self.depth = depth.saturating_sub(1);
+            }
+            Event::Text(text) => self.append(text),
+            Event::CData(text) => self.append(text),
+            Event::GeneralRef(reference) => self.append(resolved(reference).as_bytes()),
+            Event::DocType(declaration) if declaration.windows(8).any(|word| word == b"<!ENTITY") => {
+                return Err("it declares XML entities, which are not supported".into());
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, element: &BytesStart<'_>) -> Result<(), String> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(format!("elements are nested more than {DEPTH_MAX} deep"));
+        }
+        let name = element.local_name();
+        match (&mut self.case, name.as_ref()) {
+            (None, b"testsuites" | b"testsuite") => self.has_root = true,
+            (None, _) if self.depth == 1 => {
+                return Err("it is not JUnit XML: the root element is not testsuites or testsuite".into());
+            }
+            (None, b"testcase") => self.case = Some((self.depth, entry(element)?)),
+            (Some((at, entry)), child) if *at + 1 == self.depth => {
+                let status = match child {
+                    b"failure" | b"error" => Some(CaseStatus::Failed),
+                    // Surefire and nextest write these for a case that passed when they repeated it.
+                    b"flakyFailure" | b"flakyError" => Some(CaseStatus::Flaky),
+                    b"skipped" => Some(CaseStatus::Skipped),
+                    _ => None,
+                };
+                let status =
+                    status.filter(|status| entry.status == CaseStatus::Passed || *status < entry.status);
+                self.is_in_cause = status.is_some();
+                if let Some(status) = status {
+                    let [summary] = attributes(element, ["message"])?;
+                    (entry.status, entry.summary, entry.text) = (status, summary, String::new());
+                }
+            }
+            // Captured output follows the text of a repeated run.
+            (Some(_), b"system-out" | b"system-err") => self.is_in_cause = false,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        let Some((at, entry)) = &mut self.case else { return };
+        if self.is_in_cause && self.depth > *at && entry.text.len() < TEXT_BYTES_MAX {
+            let text = String::from_utf8_lossy(bytes);
+            entry.text.push_str(&text[..text.ceil_char_boundary(TEXT_BYTES_MAX - entry.text.len())]);
+        }
+    }
+
+    fn finish(&self) -> Result<(), String> {
+        match (self.has_root, self.depth) {
+            (false, _) => Err("it is empty or not XML".into()),
+            (true, 0) => Ok(()),
+            (true, _) => Err("it ends before its elements are closed".into()),
+        }
+    }
+}
+
+fn entry(element: &BytesStart<'_>) -> Result<Entry, String> {
+    let [class, name, time] = attributes(element, ["classname", "name", "time"])?;
+    // jest-junit repeats the name as the class name.
+    let name = match (class.trim(), name.trim()) {
+        ("", "") => return Err("a testcase has no name".into()),
+        ("", name) | (name, "") => name.to_owned(),
+        (class, name) if class == name => name.to_owned(),
+        (class, name) => format!("{class}::{name}"),
+    };
+    let (summary, text) = Default::default();
+    Ok(Entry { name, status: CaseStatus::Passed, duration_ms: millis(&time), summary, text })
+}
+
+/// The values of these attributes. A missing one is empty.
+fn attributes<const N: usize>(element: &BytesStart<'_>, names: [&str; N]) -> Result<[String; N], String> {
+    let mut values = [const { String::new() }; N];
+    for attribute in element.attributes().with_checks(false) {
+        let attribute = attribute.map_err(|error| format!("invalid XML: {error}"))?;
+        if let Some(index) = names.iter().position(|name| name.as_bytes() == attribute.key.as_ref()) {
+            // An unknown reference stays as it was written.
+            let value = attribute.normalized_value(XmlVersion::Implicit1_0);
+            values[index] = value.unwrap_or_else(|_| String::from_utf8_lossy(&attribute.value)).into_owned();
+        }
+    }
+    Ok(values)
+}
+
+/// The text of a character reference or predefined entity. Any other reference stays as it was written.
+fn resolved(reference: &BytesRef<'_>) -> String {
+    if let Ok(Some(character)) = reference.resolve_char_ref() {
+        return character.into();
+    }
+    let name = String::from_utf8_lossy(reference);
+    resolve_xml_entity(&name).map_or_else(|| format!("&{name};"), str::to_owned)
+}
+
+/// Converts seconds to milliseconds. Surefire groups thousands with commas; other writers use a decimal comma.
+fn millis(seconds: &str) -> Option<u64> {
+    let seconds = seconds.trim().replace(',', if seconds.contains('.') { "" } else { "." });
+    let duration = std::time::Duration::try_from_secs_f64(seconds.parse::<f64>().ok()? + 0.000_5).ok()?;
+    u64::try_from(duration.as_millis()).ok()
+}

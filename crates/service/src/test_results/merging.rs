@@ -1,0 +1,109 @@
+//! Merges the results of attempts into those of an execution or a workflow run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Timestamp;
+use escapement_executor::junit::{CaseCounts, CaseResult, CaseStatus};
+
+/// The execution that ran a case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CaseSource {
+    /// The execution. In a workflow, it is that of the step or matrix item.
+    pub execution: ExecutionId,
+    /// The scheduled time of the execution, or of its run.
+    pub scheduled_at: Timestamp,
+    /// The step's name, in a workflow.
+    pub step: Option<Arc<str>>,
+    /// The matrix item as a JSON object.
+    pub matrix: Option<Arc<str>>,
+}
+
+/// One test case of one execution, over all of its attempts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergedCase {
+    /// Its name.
+    pub name: String,
+    /// Where it ran.
+    pub source: Arc<CaseSource>,
+    /// Its status after the last attempt that ran it.
+    pub status: CaseStatus,
+    /// The number of attempts that ran it.
+    pub attempts: u32,
+    /// Its duration in the last attempt that ran it.
+    pub duration_ms: Option<u64>,
+    /// Its last failure, or why it was skipped.
+    pub message: Option<String>,
+}
+
+/// The test results of an execution. Those of a workflow run include all of its steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ExecutionTests {
+    /// The cases: failed, flaky, passed and skipped ones, each by step and name.
+    pub cases: Vec<MergedCase>,
+    /// Why the results may be incomplete.
+    pub problems: Vec<String>,
+}
+
+impl ExecutionTests {
+    /// Counts the cases.
+    #[must_use]
+    pub fn counts(&self) -> CaseCounts {
+        self.cases.iter().map(|case| case.status).collect()
+    }
+}
+
+impl CaseSource {
+    /// The step with its matrix item, such as `test (env=dev)`. Empty outside a workflow.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let step = self.step.as_deref().unwrap_or_default();
+        let axes: Option<BTreeMap<String, serde_json::Value>> =
+            self.matrix.as_ref().and_then(|item| serde_json::from_str(item).ok());
+        let Some(axes) = axes else { return step.to_owned() };
+        let axis = |(name, value): (&String, &serde_json::Value)| match value.as_str() {
+            Some(text) => format!("{name}={text}"),
+            None => format!("{name}={value}"),
+        };
+        format!("{step} ({})", axes.iter().map(axis).collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// The cases of one execution, step or matrix item, while its attempts are added in order.
+#[derive(Default)]
+pub(super) struct Merger(BTreeMap<String, MergedCase>);
+
+impl Merger {
+    pub(super) fn add(&mut self, source: &Arc<CaseSource>, cases: Vec<CaseResult>) {
+        for CaseResult { name, status, duration_ms, message } in cases {
+            let case = self.0.entry(name).or_insert_with(|| MergedCase {
+                name: String::new(),
+                source: Arc::clone(source),
+                status: CaseStatus::Skipped,
+                attempts: 0,
+                duration_ms: None,
+                message: None,
+            });
+            let before = case.status;
+            case.status = before.followed_by(status);
+            match status {
+                CaseStatus::Skipped if before == CaseStatus::Skipped => case.message = message,
+                CaseStatus::Skipped => {}
+                CaseStatus::Passed | CaseStatus::Flaky | CaseStatus::Failed => {
+                    // A flaky case keeps the message of the attempt in which it failed.
+                    if status != CaseStatus::Passed || before == CaseStatus::Skipped {
+                        case.message = message;
+                    }
+                    case.source = Arc::clone(source);
+                    case.attempts += 1;
+                    case.duration_ms = duration_ms;
+                }
+            }
+        }
+    }
+
+    pub(super) fn finish(self) -> impl Iterator<Item = MergedCase> {
+        self.0.into_iter().map(|(name, case)| MergedCase { name, ..case })
+    }
+}
