@@ -26,6 +26,7 @@ use super::screen::{Screen, note, short_time};
 use super::table::visible;
 use super::task_creation::CreateOptions;
 use super::task_ref::TaskRef;
+use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, sheet, table};
 use super::zone::Zone;
@@ -72,8 +73,9 @@ The file replaces the whole definition. Server-set fields (id, version, next_fir
 
 const RUN_EXAMPLES: &str = "Examples:
   escapement task run nightly
-  escapement task run --label team=qa
-  escapement execution logs \"$(escapement task run nightly --output json | jq -r .id)\" --follow
+  escapement task run dump --param database=crm --wait
+  escapement task run release --follow
+  escapement task run --label team=qa --wait
 
 The task's overlap policy also applies to manual starts: with `skip`, the start is rejected or skipped while another execution runs.";
 
@@ -122,7 +124,7 @@ pub(super) enum TaskCommand {
     Delete(TaskSelection),
     /// Run a task now
     #[command(after_long_help = RUN_EXAMPLES)]
-    Run(TaskSelection),
+    Run(RunOptions),
     Pause(PauseOptions),
     /// Resume a paused task; its misfire policy decides about missed fires
     Resume(TaskSelection),
@@ -254,7 +256,7 @@ impl TaskCommand {
                 }
             },
             Self::Delete(tasks) => tasks.run(&TaskOperation::Delete, client, screen).await,
-            Self::Run(tasks) => tasks.run(&TaskOperation::Run, client, screen).await,
+            Self::Run(options) => options.run(client, screen).await,
             Self::Pause(options) => options.run(client, screen).await,
             Self::Resume(tasks) => tasks.run(&TaskOperation::Resume, client, screen).await,
             Self::Next { task, count } => {

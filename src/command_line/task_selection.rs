@@ -26,10 +26,10 @@ use super::task_ref::{TaskRef, id_of};
 pub(super) struct TaskSelection {
     /// The task's name, its id, or a unique part of the id
     #[arg(value_name = "TASK", add = task_names(), required_unless_present = "label")]
-    task: Option<TaskRef>,
+    pub(super) task: Option<TaskRef>,
     /// All tasks with this label, such as team=qa, in place of TASK
     #[arg(long, value_name = "NAME=VALUE", conflicts_with = "task", value_parser = parse_selector)]
-    label: Option<String>,
+    pub(super) label: Option<String>,
 }
 
 /// An empty variable in a script must not select every task.
@@ -47,9 +47,26 @@ pub(super) enum TaskOperation {
 
 /// The JSON output for a label.
 #[derive(Default, Serialize)]
-struct Outcomes {
-    items: Vec<Box<RawValue>>,
+pub(super) struct Outcomes {
+    pub(super) items: Vec<Box<RawValue>>,
     failed: Vec<serde_json::Value>,
+}
+
+impl Outcomes {
+    /// Also reports it on standard error.
+    pub(super) fn add_refusal(&mut self, task: &Task, failure: &Failure) {
+        note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
+        self.failed
+            .push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
+    }
+
+    /// Prints nothing for a table, whose lines are printed one by one.
+    pub(super) fn print(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match screen.output {
+            Output::Json => screen.line(&serde_json::to_string(self).map_err(Failure::stopped)?),
+            Output::Table => Ok(()),
+        }
+    }
 }
 
 impl TaskOperation {
@@ -64,7 +81,7 @@ impl TaskOperation {
     }
 
     /// `of` names the task in lines that otherwise would not.
-    fn print(
+    pub(super) fn print(
         &self,
         task: ResolvedTask,
         of: &str,
@@ -86,7 +103,7 @@ impl TaskOperation {
 
     /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
     /// and a step of a chain would otherwise run twice.
-    fn applies_to(&self, task: &Task, labelled: &BTreeSet<&str>) -> bool {
+    fn applies_to(&self, task: &Task, labelled: &BTreeSet<String>) -> bool {
         let predecessors = &task.definition.trigger.tasks;
         match self {
             Self::Pause(_) => task.definition.state == "active",
@@ -114,6 +131,31 @@ impl TaskSelection {
     }
 }
 
+/// The tasks with a label that need an operation.
+pub(super) async fn labelled_tasks(
+    label: &str,
+    operation: &TaskOperation,
+    client: &Client,
+) -> Result<Vec<Task>, Failure> {
+    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
+    let mut tasks: Vec<Task> = client.fetch_all(&request).await?;
+    let labelled = tasks.len();
+    if labelled == 0 {
+        return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
+    }
+    let ids = tasks.iter().map(|task| task.id.clone()).collect();
+    tasks.retain(|task| operation.applies_to(task, &ids));
+    if tasks.len() < labelled {
+        let reason = match operation {
+            TaskOperation::Resume => "not paused, and left unchanged",
+            TaskOperation::Pause(_) => "not active, and left unchanged",
+            TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
+        };
+        note(&format!("{reason}: {} of {labelled} tasks", labelled - tasks.len()));
+    }
+    Ok(tasks)
+}
+
 /// Continues after a task that the node refuses, and fails at the end.
 async fn run_on_label(
     label: &str,
@@ -121,22 +163,9 @@ async fn run_on_label(
     client: &Client,
     screen: &mut Screen<'_>,
 ) -> Result<(), Failure> {
-    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
-    let labelled: Vec<Task> = client.fetch_all(&request).await?;
-    if labelled.is_empty() {
-        return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
-    }
-    let ids = labelled.iter().map(|task| task.id.as_str()).collect();
-    let mut pending: Vec<&Task> = labelled.iter().filter(|task| operation.applies_to(task, &ids)).collect();
+    let tasks = labelled_tasks(label, operation, client).await?;
+    let mut pending: Vec<&Task> = tasks.iter().collect();
     let selected = pending.len();
-    if selected < labelled.len() {
-        let reason = match operation {
-            TaskOperation::Resume => "not paused, and left unchanged",
-            TaskOperation::Pause(_) => "not active, and left unchanged",
-            TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
-        };
-        note(&format!("{reason}: {} of {} tasks", labelled.len() - selected, labelled.len()));
-    }
     let mut outcomes = Outcomes::default();
     let refused = loop {
         let mut refused = Vec::new();
@@ -167,14 +196,9 @@ async fn run_on_label(
         pending = refused.into_iter().map(|(task, _)| task).rev().collect();
     };
     for (task, failure) in &refused {
-        note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
-        outcomes
-            .failed
-            .push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
+        outcomes.add_refusal(task, failure);
     }
-    if screen.output == Output::Json {
-        screen.line(&serde_json::to_string(&outcomes).map_err(Failure::stopped)?)?;
-    }
+    outcomes.print(screen)?;
     match refused.len() {
         0 => Ok(()),
         count => Err(Failure::stopped(format!("{count} of {selected} tasks were refused"))),

@@ -2,6 +2,8 @@
 //!
 //! Does not contain: whether and when an order is executed.
 
+use std::sync::Arc;
+
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
@@ -68,7 +70,11 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
         Ok(definition) => definition,
         Err(error) => return Work::Impossible(Failure::new(error.to_string())),
     };
-    if matches!(definition.action, Action::Builtin { operation: Operation::Noop, .. }) {
+    let values = replica.values_of(open);
+    // Even a no-op fails if its values are invalid or missing.
+    if let Action::Builtin { operation: Operation::Noop, parameters } = &definition.action
+        && values.as_ref().is_none_or(|values| values.parameters.is_empty() && parameters.is_none())
+    {
         return Work::Nothing;
     }
     let cause = replica.cause_of(open);
@@ -92,6 +98,8 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
         scheduled_at: open.scheduled_at,
         action,
         without_cause,
+        values: values.map(Arc::new),
+        result_bytes_max: replica.result_bytes_max(open),
         timeout: open.rules.timeout,
         correlation_id: open.correlation().to_string(),
         retry_items: open.retry_items.as_ref().and_then(Sealed::text).map(str::to_owned),

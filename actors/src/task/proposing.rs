@@ -13,6 +13,7 @@ use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::task::plan::{self, Delay, Timetable};
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::{Stamp, Timestamp};
+use escapement_domain::workflow::WorkflowRequest;
 
 use super::TaskRouterDependencies;
 use super::drafting::unschedulable;
@@ -152,11 +153,13 @@ fn adds_work(request: &Request) -> bool {
             | Request::CommitStaged { .. }
             | Request::UpdateTask { .. }
             | Request::RunTask { .. }
+            | Request::Workflow(WorkflowRequest::Run { .. }, _)
             | Request::RetryExecution(_)
             | Request::RetryRun(_)
             | Request::Backfill { .. }
             | Request::PutCalendar { .. }
             | Request::PublishEvent { .. }
+            | Request::Hook(escapement_domain::hook::HookRequest::Deliver { .. }, _)
     )
 }
 

@@ -12,6 +12,7 @@ use escapement_actors::ports::{
 };
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::limits::RESULT_BYTES_MAX;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 use sha2::{Digest as _, Sha256};
@@ -82,6 +83,8 @@ impl ActionRunner {
             scheduled_at: self.clock.now(),
             action,
             without_cause: false,
+values: None,
+result_bytes_max: RESULT_BYTES_MAX,
             timeout,
             correlation_id: key.to_owned(),
             retry_items: None,

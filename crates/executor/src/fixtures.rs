@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Clock, Entropy, OutputChunk, OutputSink, OutputStream};
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::limits::RESULT_BYTES_MAX;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::{Span, Timestamp};
 use nix::unistd::{Uid, setfsuid};
@@ -96,5 +97,7 @@ pub(crate) fn order(action: Action) -> AttemptOrder {
         correlation_id: "4bf92f3577b34da6a3ce929d0e0e4736".into(),
         retry_items: None,
         without_cause: false,
+values: None,
+result_bytes_max: RESULT_BYTES_MAX,
     }
 }

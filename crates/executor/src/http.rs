@@ -175,7 +175,7 @@ impl Client {
         let idle_timeout = keep_alive::idle_timeout(response.headers());
         let status = *received.get_or_init(|| response.status());
         let retry_after = if status.is_success() { None } else { self.retry_after(response.headers()) };
-        let body = match connection.drive(Body::read(response, transcript)).await {
+        let body = match connection.drive(Body::read(response, order.result_bytes_max, transcript)).await {
             Ok(body) => body,
             Err(error) => {
                 let (class, error) = explain(&error, false);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::limits::{FAILED_ITEMS_BYTES_MAX, RESULT_BYTES_MAX};
+use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
 use escapement_formats::json::{self, Node};
 use serde_json::value::RawValue;
 
@@ -44,11 +44,11 @@ pub(crate) fn of_file(text: &str) -> Result<Option<String>, String> {
 ///
 /// # Errors
 /// A message if the file is invalid or too large.
-pub(crate) fn result_of_file(text: &str) -> Result<String, String> {
+pub(crate) fn result_of_file(text: &str, bytes_max: usize) -> Result<String, String> {
     let node = json::parse(text.as_bytes()).map_err(|error| format!("invalid JSON: {error}"))?;
     let result = node.compact();
-    if result.len() > RESULT_BYTES_MAX {
-        return Err(format!("the limit is {RESULT_BYTES_MAX} bytes, but the result has {}", result.len()));
+    if result.len() > bytes_max {
+        return Err(format!("the limit is {bytes_max} bytes, but the result has {}", result.len()));
     }
     Ok(result)
 }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Finished};
 use escapement_domain::json::{Json, quoted};
-use escapement_domain::limits::RESULT_BYTES_MAX;
+use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
 
 use automaton::Automaton;
 pub(super) use stream::{Ending, MaskedStream};
@@ -47,7 +47,7 @@ impl Mask {
             let whole = Some(value.trim()).filter(|whole| whole.len() >= VALUE_BYTES_MIN).unwrap_or(value);
             let lines = value.lines().map(str::trim).filter(|line| line.len() >= VALUE_BYTES_MIN);
             patterns.extend(lines.chain([whole]).map(str::as_bytes));
-            if whole.len() <= RESULT_BYTES_MAX {
+            if whole.len() <= STEP_RESULTS_BYTES_MAX {
                 documents.extend(Json::parse(whole).map(|json| json.to_string()));
             }
         }

@@ -1,16 +1,21 @@
-//! Substitutes secrets and ID tokens into an action when its attempt starts, on the node that runs it, and
-//! masks them in everything that it produces.
+//! Substitutes secrets, ID tokens and values into an action when its attempt starts, on the node that runs it,
+//! and masks the secrets and tokens in everything that it produces.
 //!
-//! Invariant: only the attempt itself sees a value. Its output, result and error pass through a [`Mask`].
+//! Invariant: only the attempt itself sees a secret. Its output, result and error pass through a [`Mask`].
 
+mod json_cursor;
+mod place;
 mod substitution;
+#[cfg(test)]
+mod value_tests;
+mod values;
 
 use std::sync::Arc;
 
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
-use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::json::Json;
 use escapement_domain::task::action::{Action, Operation};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -18,7 +23,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::failure;
 use super::mask::Mask;
-use substitution::{Place, Substitution};
+use place::Place;
+use substitution::{Refusal, Substitution};
+pub use values::{ValueReference, chooses_credential_host, value_references};
 
 /// Decrypts a tenant's secret by name.
 pub type SecretSource = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
@@ -36,8 +43,28 @@ pub type IdTokenSource = Arc<dyn Fn(&AttemptOrder, &str) -> Result<String, Strin
 pub fn with_secrets(tenant: &str, source: &SecretSource, text: &str) -> Result<String, String> {
     let mut written = text.to_owned();
     let id_token = |_: &str| Err("ID tokens are available only to tasks".to_owned());
-    Substitution::new(tenant, source, &id_token).apply(&mut written, Place::Verbatim)?;
+    Substitution::new(tenant, source, &id_token)
+        .apply(&mut written, Place::Verbatim)
+        .map_err(|refusal| refusal.error)?;
     Ok(written)
+}
+
+/// Replaces the references to values in JSON text that cannot refer to secrets.
+pub(crate) fn substitute_values(json: &mut String, document: &str) -> Result<(), String> {
+    if value_references(json).is_empty() {
+        return Ok(());
+    }
+    let values = parse_values(document)?;
+    let secrets: SecretSource = Arc::new(|_, _| Err("secrets are not available here".to_owned()));
+    let id_token = |_: &str| Err("ID tokens are not available here".to_owned());
+    let mut substitution =
+        Substitution::new("", &secrets, &id_token).without_secrets().with_values(Some(&values));
+    substitution.apply(json, Place::JsonString).map(drop).map_err(|refusal| refusal.error)
+}
+
+/// Parses the document of an attempt's values.
+pub(crate) fn parse_values(document: &str) -> Result<Json, String> {
+    Json::parse(document).ok_or_else(|| "a parameter or the result of a step is nested too deep".to_owned())
 }
 
 /// The secrets that were substituted into an action. The default is none.
@@ -83,13 +110,18 @@ impl Executor for SecretInjector {
         );
         let id_token = |audience: &str| (self.id_tokens)(&order, audience);
         let guard = |name: &str| (self.guard)(&order, name);
-        let mut substitution = Substitution::new(&order.tenant, &self.secrets, &id_token).guarded_by(&guard);
-        let done = match &mut action {
-            Action::Http(action) => substitution.apply_to_call(action),
-            Action::Process(action) => substitution.apply_to_program(action),
-            Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => Ok(()),
-        };
-        let done = done.map(|()| substitution.finish());
+        let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
+        let done = values.map_err(Refusal::of_value).and_then(|values| {
+            let mut substitution = Substitution::new(&order.tenant, &self.secrets, &id_token)
+                .guarded_by(&guard)
+                .with_values(values.as_ref());
+            match &mut action {
+                Action::Http(action) => substitution.apply_to_call(action)?,
+                Action::Process(action) => substitution.apply_to_program(action)?,
+                Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
+            }
+            Ok(substitution.finish())
+        });
         order.action = action;
         match done {
             Ok(secrets) if secrets.mask.is_empty() => self.inner.run_masked(order, secrets, output, cancel),
@@ -98,11 +130,11 @@ impl Executor for SecretInjector {
                 let running = self.inner.run_masked(order, secrets, output, cancel);
                 running.map(move |finished| mask.finished(finished)).boxed()
             }
-            Err(error) => {
+            Err(Refusal { class, error }) => {
                 let at = self.clock.now();
                 let stream = OutputStream::System;
                 output.write(OutputChunk { at, stream, text: error.clone() });
-                let end: AttemptEnd = failure(FailureClass::NotAllowed, error).into();
+                let end: AttemptEnd = failure(class, error).into();
                 async move { end.into() }.boxed()
             }
         }
@@ -111,6 +143,7 @@ impl Executor for SecretInjector {
 
 #[cfg(test)]
 mod tests {
+    use escapement_domain::execution::failure::FailureClass;
     use escapement_domain::json::quoted;
     use escapement_domain::task::action::{HttpAction, ProcessAction};
 

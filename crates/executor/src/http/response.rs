@@ -6,7 +6,6 @@
 use std::error::Error as _;
 use std::io;
 
-use escapement_domain::limits::RESULT_BYTES_MAX;
 use escapement_formats::json;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -28,12 +27,14 @@ const CODING_BYTES: usize = 1_024;
 pub(super) struct Body {
     text: BodyPrefix,
     length: u64,
+    result_bytes_max: usize,
 }
 
 impl Body {
     /// Reads a body to its end and keeps as much as fits in a result.
     pub(super) async fn read(
         response: Response<Incoming>,
+        result_bytes_max: usize,
         transcript: &Transcript,
     ) -> Result<Self, hyper::Error> {
         let (head, mut body) = response.into_parts();
@@ -48,19 +49,19 @@ impl Body {
                 frame => frame?,
             };
             let Ok(chunk) = frame.into_data() else { continue };
-            let capacity = RESULT_BYTES_MAX + CODING_BYTES - bytes.len();
+            let capacity = result_bytes_max + CODING_BYTES - bytes.len();
             bytes.extend_from_slice(&chunk[..chunk.len().min(capacity)]);
             length += chunk.len() as u64;
         }
         let is_whole = bytes.len() as u64 == length;
         // An empty body, as for HEAD, has nothing to decode.
         let codings = if bytes.is_empty() { "" } else { &codings };
-        let text = decoded(codings, BodyPrefix { bytes, is_whole }, RESULT_BYTES_MAX);
+        let text = decoded(codings, BodyPrefix { bytes, is_whole }, result_bytes_max);
         let text = text.unwrap_or_else(|(raw, why)| {
             transcript.system(format!("response body stored without decoding: {why}"));
             raw
         });
-        Ok(Self { text, length })
+        Ok(Self { text, length, result_bytes_max })
     }
 
     /// The body's length on the wire.
@@ -77,14 +78,14 @@ impl Body {
         None
     }
 
-    /// Returns the status and body as JSON text of at most [`RESULT_BYTES_MAX`] bytes. A JSON body is
+    /// Returns the status and body as JSON text within the attempt's result limit. A JSON body is
     /// embedded unchanged, anything else as a string. JSON is parsed as strictly as client input, so every
     /// reader of the result can parse it.
     ///
     /// A string is masked here, before it is truncated. JSON is complete, and is masked with the result.
     pub(super) fn into_result(self, status: StatusCode, mask: &Mask) -> String {
         let status = status.as_u16();
-        let capacity = RESULT_BYTES_MAX - RESULT_ENVELOPE_BYTES;
+        let capacity = self.result_bytes_max - RESULT_ENVELOPE_BYTES;
         let BodyPrefix { bytes, is_whole } = self.text;
         if bytes.is_empty() {
             return format!(r#"{{"status":{status},"body":null}}"#);

@@ -1,19 +1,22 @@
 //! Replaces the references in an action with their values, encoded for the position of each.
 //!
 //! Invariants: the receiver decodes exactly the value, and a value cannot change the meaning of the text
-//! around it. Time and memory are linear in the action and in the limits below.
+//! around it. Each text is read once, so a replacement never becomes a reference. Time and memory are
+//! linear in the action and in the limits below.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::ops::Range;
 
-use escapement_domain::json::quoted;
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::json::Json;
 use escapement_domain::task::action::{HttpAction, ProcessAction};
 use escapement_security::{Reference, references};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::IgnoredAny;
 
-use super::super::http::BodyFormat;
 use super::super::mask::Mask;
+use super::place::{NOT_IN_XML, Place};
+use super::values::{ValueReference, chooses_credential_host, value_references};
 use super::{SecretSource, SecretUse};
 
 /// The total size of the distinct values of one action, which bounds the memory that masking takes.
@@ -23,116 +26,30 @@ const SUBSTITUTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The number of distinct audiences in one action. Each one costs a signature.
 const ID_TOKENS_MAX: usize = 32;
 
-/// Characters to encode in a query, a form, a user name or a password: all but the unreserved characters (RFC
-/// 3986, 2.3).
-const IN_QUERY: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// Characters to encode in a path. A secret may consist of several segments.
-const IN_PATH: AsciiSet =
-    IN_QUERY.remove(b'/').remove(b':').remove(b'@').remove(b'+').remove(b',').remove(b'=');
-const CDATA_START: &str = "<![CDATA[";
-const CDATA_END: &str = "]]>";
-
-/// The syntax that surrounds a reference. The body variants are inside the JSON string that
-/// stores the body.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
-    Verbatim,
-    UrlScheme,
-    UrlAuthority,
-    UrlPath,
-    UrlQuery,
-    JsonString,
-    JsonTextBody,
-    FormBody,
-    XmlBody,
-    XmlBodyCdata,
+/// Why an action's references cannot be replaced.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) class: FailureClass,
+    pub(super) error: String,
 }
 
-impl Place {
-    fn of_body(action: &HttpAction, body: &str) -> Self {
-        // Only a string is sent in the declared format; any other body is sent as JSON.
-        let Some(text) = body.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
-            return Self::JsonString;
-        };
-        // A secret that is the entire body is a document, not a field of one.
-        let is_document =
-            || matches!(&references(text.trim())[..], [(at, _)] if at.len() == text.trim().len());
-        match BodyFormat::of(action) {
-            BodyFormat::JsonText if !is_document() => Self::JsonTextBody,
-            BodyFormat::Form if !is_document() => Self::FormBody,
-            BodyFormat::Xml if !is_document() => Self::XmlBody,
-            _ => Self::JsonString,
-        }
-    }
-
-    /// The place that follows the literal text between two references.
-    fn after(self, literal: &str) -> Self {
-        match self {
-            Self::UrlScheme => {
-                literal.split_once("://").map_or(self, |(_, rest)| Self::UrlAuthority.after(rest))
-            }
-            Self::UrlAuthority | Self::UrlPath if literal.contains('?') => Self::UrlQuery,
-            Self::UrlAuthority if literal.contains('/') => Self::UrlPath,
-            Self::XmlBody | Self::XmlBodyCdata => {
-                // Some clients write `<` as `\u003c`. The first literal includes the string's opening quote.
-                let inner = literal.trim_start().strip_prefix('"').unwrap_or(literal);
-                let decoded: String = serde_json::from_str(&format!("\"{inner}\"")).unwrap_or_default();
-                match (decoded.rfind(CDATA_START), decoded.rfind(CDATA_END)) {
-                    (None, None) => self,
-                    (start, end) if start > end => Self::XmlBodyCdata,
-                    _ => Self::XmlBody,
-                }
-            }
-            _ => self,
-        }
-    }
-
-    /// Returns `None` if the value cannot be represented here.
-    fn encode(self, value: &str) -> Option<Cow<'_, str>> {
-        Some(match self {
-            Self::Verbatim => value.into(),
-            Self::UrlPath => utf8_percent_encode(value, &IN_PATH).into(),
-            Self::UrlScheme | Self::UrlAuthority | Self::UrlQuery | Self::FormBody => {
-                utf8_percent_encode(value, &IN_QUERY).into()
-            }
-            Self::JsonString => {
-                let quoted = quoted(value);
-                quoted[1..quoted.len() - 1].to_owned().into()
-            }
-            Self::JsonTextBody => {
-                Self::JsonString.encode(&Self::JsonString.encode(value)?)?.into_owned().into()
-            }
-            Self::XmlBody => xml_escaped(value)?.into(),
-            Self::XmlBodyCdata => match xml_escaped(value)? {
-                // A CDATA section has no escapes, so it is interrupted where they are needed.
-                escaped if escaped != value || value.contains(']') => {
-                    format!("{CDATA_END}{escaped}{CDATA_START}").into()
-                }
-                _ => value.into(),
-            },
-        })
+impl Refusal {
+    /// Values are fixed with their execution, so a retry would fail in the same way.
+    pub(super) fn of_value(error: String) -> Self {
+        Self { class: FailureClass::Inputs, error }
     }
 }
 
-/// Escapes a value for XML text and attributes. The result needs no further escaping in a JSON string.
-fn xml_escaped(value: &str) -> Option<String> {
-    let mut escaped = String::with_capacity(value.len());
-    for character in value.chars() {
-        match character {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&apos;"),
-            // Parsers normalize literal white space, and the document may declare a charset other than UTF-8.
-            '\t' | '\n' | '\r' | '\\' | '\u{7f}'..='\u{fffd}' | '\u{10000}'.. => {
-                write!(escaped, "&#{};", u32::from(character)).ok()?;
-            }
-            ' '..='~' => escaped.push(character),
-            _ => return None,
-        }
-    }
-    Some(escaped)
+#[derive(Clone, Copy)]
+enum Placeholder<'t> {
+    Secret(Reference<'t>),
+    Value(ValueReference<'t>),
+}
+
+/// The number of `.` and `..` segments in a URL's path. Clients resolve them even if they are percent-encoded.
+fn dot_segments(url: &str) -> usize {
+    let path = url.split(['?', '#']).next().unwrap_or_default().to_ascii_lowercase().replace("%2e", ".");
+    path.split(['/', '\\']).filter(|segment| matches!(*segment, "." | "..")).count()
 }
 
 /// The substitution of one action.
@@ -142,6 +59,9 @@ pub(super) struct Substitution<'a> {
     /// Refuses secrets by name.
     guard: &'a dyn Fn(&str) -> Result<(), String>,
     id_token: &'a dyn Fn(&str) -> Result<String, String>,
+    expands_secrets: bool,
+    /// The attempt's parameters, matrix item and step results. Without them, references to values are plain text.
+    values: Option<&'a Json>,
     /// Secrets by name and tokens by audience. Each is decrypted or signed once, however often it is used.
     secret_values: BTreeMap<String, String>,
     token_values: BTreeMap<String, String>,
@@ -163,6 +83,8 @@ impl<'a> Substitution<'a> {
             secrets,
             guard: &|_| Ok(()),
             id_token,
+            expands_secrets: true,
+            values: None,
             secret_values: BTreeMap::new(),
             token_values: BTreeMap::new(),
             in_authority: Vec::new(),
@@ -176,62 +98,144 @@ impl<'a> Substitution<'a> {
         Self { guard, ..self }
     }
 
-    pub(super) fn apply_to_call(&mut self, action: &mut HttpAction) -> Result<(), String> {
+    /// Also replaces the references to these values.
+    pub(super) fn with_values(self, values: Option<&'a Json>) -> Self {
+        Self { values, ..self }
+    }
+
+    /// Leaves the references to secrets and tokens as they are.
+    pub(super) fn without_secrets(self) -> Self {
+        Self { expands_secrets: false, ..self }
+    }
+
+    pub(super) fn apply_to_call(&mut self, action: &mut HttpAction) -> Result<(), Refusal> {
+        let url_has_values = self.values.is_some() && !value_references(&action.url).is_empty();
+        if url_has_values && chooses_credential_host(action) {
+            return Err(Refusal::of_value(
+                "a value cannot choose the host of a call that sends credentials".into(),
+            ));
+        }
+        let written_dots = url_has_values.then(|| dot_segments(&action.url));
         self.in_url = self.apply(&mut action.url, Place::UrlScheme)?;
+        if written_dots.is_some_and(|written| dot_segments(&action.url) > written) {
+            return Err(Refusal::of_value("a value in the URL's path cannot be `.` or `..`".into()));
+        }
         for value in action.headers.values_mut() {
-            self.apply(value, Place::Verbatim)?;
+            self.apply(value, Place::Header)?;
         }
         if let Some(mut body) = action.body.take() {
-            let place = Place::of_body(action, &body);
+            let place = Place::of_body(action, &body, |text| self.is_one_reference(text));
             self.apply(&mut body, place)?;
             action.body = Some(body);
         }
         Ok(())
     }
 
-    pub(super) fn apply_to_program(&mut self, action: &mut ProcessAction) -> Result<(), String> {
-        for text in action.args.iter_mut().chain(action.env.values_mut()).chain(&mut action.stdin) {
-            self.apply(text, Place::Verbatim)?;
+    pub(super) fn apply_to_program(&mut self, action: &mut ProcessAction) -> Result<(), Refusal> {
+        for text in action.args.iter_mut().chain(action.env.values_mut()) {
+            self.apply(text, Place::Argument)?;
+        }
+        if let Some(stdin) = &mut action.stdin {
+            let place = if self.is_json_with_values(stdin) { Place::JsonInput } else { Place::Verbatim };
+            self.apply(stdin, place)?;
         }
         Ok(())
     }
 
-    /// Replaces the references in a text that begins at `place`, and returns whether there were any.
-    pub(super) fn apply(&mut self, text: &mut String, mut place: Place) -> Result<bool, String> {
-        let found = references(text);
+    /// The references in a text, in order.
+    fn placeholders<'t>(&self, text: &'t str) -> Vec<(Range<usize>, Placeholder<'t>)> {
+        let mut found = Vec::new();
+        if self.expands_secrets {
+            found.extend(
+                references(text).into_iter().map(|(range, secret)| (range, Placeholder::Secret(secret))),
+            );
+        }
+        if self.values.is_some() {
+            found.extend(
+                value_references(text).into_iter().map(|(range, value)| (range, Placeholder::Value(value))),
+            );
+            found.sort_by_key(|(range, _)| range.start);
+            // References overlap only if they share their closing braces. The outer one counts.
+            found.dedup_by_key(|(range, _)| range.end);
+        }
+        found
+    }
+
+    fn is_one_reference(&self, text: &str) -> bool {
+        matches!(&self.placeholders(text)[..], [(range, _)] if range.len() == text.len())
+    }
+
+    /// Whether a text is a JSON object or list once its references are replaced.
+    fn is_json_with_values(&self, text: &str) -> bool {
+        if self.values.is_none() {
+            return false;
+        }
+        let (mut sample, mut end) = (String::new(), 0);
+        for (range, _) in self.placeholders(text) {
+            sample.extend([&text[end..range.start], "1"]);
+            end = range.end;
+        }
+        sample.push_str(&text[end..]);
+        sample.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(&sample).is_ok()
+    }
+
+    /// Replaces the references in a text that begins at `place`, and returns whether any was a secret or a token.
+    pub(super) fn apply(&mut self, text: &mut String, mut place: Place) -> Result<bool, Refusal> {
+        let found = self.placeholders(text);
         if found.is_empty() {
             return Ok(false);
         }
+        let mut cursor = place.json_cursor().filter(|_| self.values.is_some());
         let mut substituted = String::new();
+        let mut has_secret = false;
         let mut end = 0;
-        for (range, reference) in found {
-            let literal = &text[end..range.start];
+        for (range, placeholder) in found {
+            let mut literal = &text[end..range.start];
+            end = range.end;
             place = place.after(literal);
-            if let (Place::UrlAuthority, Reference::Secret(name)) = (place, reference) {
-                self.in_authority.push(name.to_owned());
-            }
-            let remaining = SUBSTITUTED_BYTES_MAX - self.substituted_bytes;
-            let encoded = place.encode(self.value(reference)?).ok_or_else(|| {
-                format!(
-                    "{} contains a control character, which an XML body cannot hold",
-                    &text[range.clone()]
-                )
+            cursor.iter_mut().for_each(|cursor| cursor.advance(literal));
+            let (encoded, class) = match placeholder {
+                Placeholder::Secret(reference) => {
+                    has_secret = true;
+                    if let (Place::UrlAuthority, Reference::Secret(name)) = (place, reference) {
+                        self.in_authority.push(name.to_owned());
+                    }
+                    let class = FailureClass::NotAllowed;
+                    let value = self.value(reference).map_err(|error| Refusal { class, error })?;
+                    (place.encode(value).map(Cow::into_owned).ok_or(NOT_IN_XML), class)
+                }
+                Placeholder::Value(reference) => {
+                    let Some(values) = self.values else { continue };
+                    let value = reference.find(values).map_err(Refusal::of_value)?;
+                    let after = &text[end..];
+                    if let Some(quote) =
+                        cursor.as_mut().and_then(|cursor| cursor.skip_entire_string(literal, after))
+                    {
+                        literal = &literal[..literal.len() - quote];
+                        end += quote;
+                    }
+                    let is_typed = cursor.is_some_and(|cursor| !cursor.is_in_string());
+                    (place.encode_value(value, is_typed), FailureClass::Inputs)
+                }
+            };
+            let encoded = encoded.map_err(|problem| Refusal {
+                class,
+                error: format!("{} contains {problem}", &text[range]),
             })?;
-            let length = encoded.len();
-            if length > remaining {
-                return Err(format!(
-                    "the action's references to secrets and tokens expand to more than {SUBSTITUTED_BYTES_MAX} bytes: \
-                     use fewer references or smaller secrets"
-                ));
+            self.substituted_bytes += encoded.len();
+            if self.substituted_bytes > SUBSTITUTED_BYTES_MAX {
+                let error = format!(
+                    "the action's references expand to more than {SUBSTITUTED_BYTES_MAX} bytes: use fewer references, \
+                     or smaller secrets and values"
+                );
+                return Err(Refusal { class, error });
             }
             substituted.push_str(literal);
             substituted.push_str(&encoded);
-            self.substituted_bytes += length;
-            end = range.end;
         }
         substituted.push_str(&text[end..]);
         *text = substituted;
-        Ok(true)
+        Ok(has_secret)
     }
 
     fn value(&mut self, reference: Reference<'_>) -> Result<&str, String> {
@@ -277,6 +281,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use escapement_domain::json::quoted;
     use escapement_domain::limits::SECRET_BYTES_MAX;
 
     use super::*;
@@ -303,7 +308,7 @@ mod tests {
         let id_token = |_: &str| Ok("a/token".to_owned());
         let mut substitution = Substitution::new("acme", &secrets, &id_token);
         let outcome = substitution.apply_to_call(action).map(|()| substitution.finish());
-        (outcome, count.load(Ordering::Relaxed))
+        (outcome.map_err(|refusal| refusal.error), count.load(Ordering::Relaxed))
     }
 
     #[test]

@@ -85,14 +85,14 @@ request_body! {
 request_body! {
     /// The completion of an attempt.
     #[derive(Debug, ToSchema)]
-    pub struct CompletionReport("a completion") {
+    pub struct CompletionReport("a completion", result_bytes_max: usize) {
         /// The lease token.
         lease_token: u64 as String = required(token),
         /// How it ended.
         outcome: CompletionOutcome = required(Field::word),
-        /// The result: any JSON, up to 16 KiB.
+        /// The result: any JSON, up to 16 KiB, or 160 KiB if a later step's matrix comes from it.
         #[schema(value_type = Option<serde_json::Value>)]
-        result: Option<Box<RawValue>> = optional(result),
+        result: Option<Box<RawValue>> = optional(|field, errors| bounded(field, result_bytes_max, errors)),
         /// Why it failed.
         error: Option<String> = optional(failed_only("error", outcome, read::text(1..=ERROR_BYTES_MAX))),
         /// The failure class, for the task's `retry_on`. Default: `other`.
@@ -217,7 +217,18 @@ pub fn progress(node: Node<'_>) -> Result<(u64, leasing::ProgressReport), Vec<Va
 /// # Errors
 /// All validation errors, at least one.
 pub fn completion(node: Node<'_>) -> Result<Completion, Vec<ValidationError>> {
-    let body = read::document(node, CompletionReport::read)?;
+    completion_within(node, RESULT_BYTES_MAX)
+}
+
+/// As [`completion`], with the result limit of one execution.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn completion_within(
+    node: Node<'_>,
+    result_bytes_max: usize,
+) -> Result<Completion, Vec<ValidationError>> {
+    let body = read::document(node, |field, errors| CompletionReport::read(field, result_bytes_max, errors))?;
     let in_clear = |json: Box<RawValue>| Sealed::in_clear(json.get().as_bytes().to_vec());
     let result = body.result.map(in_clear);
     let outcome = match body.outcome {
@@ -259,10 +270,6 @@ fn code(class: ReportedClass, field: &Field<'_>, errors: &mut ValidationErrors) 
         return None;
     };
     read::integer(codes)(field, errors)
-}
-
-fn result(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<RawValue>> {
-    bounded(field, RESULT_BYTES_MAX, errors)
 }
 
 /// Reads a list of arbitrary values. An empty list counts as omitted.

@@ -11,10 +11,12 @@ use escapement_actors::queue_watch::Ticket;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::inputs;
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_executor::with_checked_values;
 use escapement_security::Permission;
 use futures::future::try_join_all;
 
@@ -178,19 +180,29 @@ impl WorkerService<'_> {
             let open = replica.execution(id)?;
             let grant = open.grant().filter(|grant| grant.token == token)?;
             let lease = lease.min(open.rules.timeout);
-            Some((open.definition.clone(), replica.cause_of(open), lease, grant.since))
+            Some((
+                open.definition.clone(),
+                replica.cause_of(open),
+                replica.values_of(open),
+                lease,
+                grant.since,
+            ))
         });
-        let Some((definition, cause, lease, since)) = held else { return Ok(None) };
+        let Some((definition, cause, values, lease, since)) = held else { return Ok(None) };
         let Some((holds, until)) =
             self.remaining_lease(caller, id, token, lease, since, requested_at).await?
         else {
             return Ok(None);
         };
-        let payload = match inputs::action_of(definition.open_definition()?, cause.as_deref()) {
+        let action = match (inputs::action_of(definition.open_definition()?, cause.as_deref()), values) {
+            (Ok(action), Some(values)) => with_checked_values(action, &values),
+            (action, _) => action.map_err(|error| error.to_string()),
+        };
+        let payload = match action {
             Ok(Action::Queue { payload, .. }) => payload,
             Ok(_) => None,
             Err(error) => {
-                let failure = Failure { class: FailureClass::Inputs, ..Failure::new(error.to_string()) };
+                let failure = Failure { class: FailureClass::Inputs, ..Failure::new(error) };
                 self.end_unstarted(caller, row.task, id, token, failure).await?;
                 return Ok(None);
             }
@@ -284,6 +296,25 @@ impl WorkerService<'_> {
             Request::ReportProgress { execution, token, percent, message, of_node: false },
         );
         self.submit_for_execution(caller, execution, intent).await
+    }
+
+    /// Bytes of the result that a worker or a target may report for an execution.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn result_bytes_max(self, execution: ExecutionId) -> Result<usize, ServiceError> {
+        if !execution.is_step() {
+            return Ok(RESULT_BYTES_MAX);
+        }
+        let known = || {
+            self.deps.machine.read(|replica| Some(replica.result_bytes_max(replica.execution(execution)?)))
+        };
+        if let Some(bytes_max) = known() {
+            return Ok(bytes_max);
+        }
+        self.barrier().await?;
+        // The step has ended, so its result will not be stored. A repeated report must still get its response.
+        Ok(known().unwrap_or(STEP_RESULTS_BYTES_MAX))
     }
 
     /// Completes an attempt.

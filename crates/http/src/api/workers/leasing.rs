@@ -130,14 +130,16 @@ pub(crate) async fn progress(report: Report, body: Content) -> HandlerResult {
 pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
     let (node, id, target) = read_report(&report, &body)?;
     let call = &report.call;
+    let result_bytes_max = call.service.worker_service().result_bytes_max(id).await?;
     let (row, caller) = match target {
         None => {
             let caller = call.writer(Some(node))?;
-            let input::Completion { token, outcome } = input::completion(node).map_err(Problem::invalid)?;
+            let input::Completion { token, outcome } =
+                input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?;
             (call.service.worker_service().complete_attempt(&caller, id, token, outcome).await?, caller)
         }
         Some(token) => {
-            let outcome = input::completion(node).map_err(Problem::invalid)?.outcome;
+            let outcome = input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?.outcome;
             call.service.worker_service().target_completes(call.correlation_id(), id, token, outcome).await?
         }
     };

@@ -1,0 +1,131 @@
+//! Checks an action's references to parameters, matrix axes and steps when its task is saved.
+//!
+//! Does not contain: their syntax or their substitution, which the executor defines.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::task::action::{Action, Operation};
+use escapement_domain::task::parameters::Parameter;
+use escapement_executor::{ValueReference, chooses_credential_host, value_references};
+use escapement_formats::json::{ValidationErrors, escaped, shown, suggestion};
+use serde_json::Value;
+
+use super::parameter_commands;
+
+/// The fields of actions in which references are substituted.
+const SUBSTITUTED: [&str; 8] = ["url", "headers", "body", "args", "env", "stdin", "payload", "parameters"];
+
+/// The names that an action may refer to.
+pub(super) struct ReferenceScope<'a> {
+    /// The task's parameters.
+    pub(super) parameters: &'a BTreeMap<String, Parameter>,
+    /// The axes of the step's matrix.
+    pub(super) axes: Vec<&'a str>,
+    /// The steps that the step needs, directly or indirectly.
+    pub(super) ancestors: Vec<&'a str>,
+}
+
+/// Checks the references of an action that is not a workflow. `pointer` leads to the action.
+pub(super) fn check_references(
+    action: &Action,
+    scope: &ReferenceScope<'_>,
+    pointer: &str,
+    errors: &mut ValidationErrors,
+) {
+    // The document has every text of the action, whichever fields actions gain.
+    let document = serde_json::to_value(super::action::Action::from(action.clone())).unwrap_or_default();
+    let is_backup = matches!(action, Action::Builtin { operation: Operation::Backup { .. }, .. });
+    for (name, value) in document.as_object().into_iter().flatten() {
+        let is_substituted = SUBSTITUTED.contains(&name.as_str()) && !is_backup;
+        let has_fixed_keys = matches!(name.as_str(), "headers" | "env");
+        visit_texts(value, &format!("{pointer}/{name}"), &mut |text, place, is_key| {
+            for (range, reference) in value_references(text) {
+                let checked = if !is_substituted {
+                    let what =
+                        if is_backup { "the parameters of a backup".into() } else { format!("`{name}`") };
+                    Err(format!("a value cannot choose {what}: write it out"))
+                } else if is_key && has_fixed_keys {
+                    Err(format!("a value cannot choose a name in `{name}`: write it out"))
+                } else if opens_secret(&text[..range.start]) {
+                    Err("a value cannot choose a secret or the audience of an ID token".to_owned())
+                } else {
+                    scope.check(reference)
+                };
+                if let Err(detail) = checked {
+                    errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
+                    break;
+                }
+            }
+        });
+    }
+    match action {
+        Action::Http(call) if chooses_credential_host(call) => errors.add(
+            format!("{pointer}/url"),
+            "a value cannot choose the host of a call that sends a secret, an ID token or other credentials: \
+             write the host out",
+        ),
+        Action::Process(process) => parameter_commands::check(process, pointer, errors),
+        _ => {}
+    }
+}
+
+/// Calls `visit` with each string and key of a value, its pointer, and whether it is a key.
+fn visit_texts(value: &Value, pointer: &str, visit: &mut impl FnMut(&str, &str, bool)) {
+    match value {
+        Value::String(text) => visit(text, pointer, false),
+        Value::Array(elements) => {
+            for (index, element) in elements.iter().enumerate() {
+                visit_texts(element, &format!("{pointer}/{index}"), visit);
+            }
+        }
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                let pointer = format!("{pointer}/{}", escaped(name));
+                visit(name, &pointer, true);
+                visit_texts(field, &pointer, visit);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Whether a text ends inside a reference to a secret or an ID token.
+fn opens_secret(text: &str) -> bool {
+    let unclosed = text.rsplit_once("}}").map_or(text, |(_, rest)| rest);
+    let mut insides = unclosed.split("{{").skip(1).map(str::trim_start);
+    insides.any(|inside| inside.starts_with("secrets.") || inside.starts_with("id_token:"))
+}
+
+impl ReferenceScope<'_> {
+    fn check(&self, reference: ValueReference<'_>) -> Result<(), String> {
+        let Some(path) = reference.path() else {
+            return Err("expected names and list indexes separated by dots, without spaces or filters".into());
+        };
+        let known = |name: &str, names: &[&str], problem: &str| {
+            if names.contains(&name) {
+                return Ok(());
+            }
+            Err(match names {
+                [] => format!("{problem} `{}`", shown(name)),
+                _ => format!("{problem} `{}`; {}", shown(name), suggestion(name, names)),
+            })
+        };
+        match path[..] {
+            ["parameters", name, ..] => {
+                let names: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
+                known(name, &names, "the task has no parameter")
+            }
+            ["matrix", ..] if self.axes.is_empty() => {
+                Err("only a step with a `matrix` has these values".into())
+            }
+            ["matrix", name, ..] => known(name, &self.axes, "the matrix has no axis"),
+            ["steps", name, "status"] | ["steps", name, "result", ..] => {
+                known(name, &self.ancestors, "`needs` does not lead to a step")
+            }
+            ["steps", ..] => {
+                Err("expected `steps.NAME.status`, `steps.NAME.result` or a path below the result".into())
+            }
+            _ => Ok(()),
+        }
+    }
+}

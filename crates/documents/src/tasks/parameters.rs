@@ -1,0 +1,315 @@
+//! Reads a task's parameters, and the values of a manual start.
+
+use std::collections::BTreeMap;
+
+use escapement_domain::json::{Json, quoted, steps};
+use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::trigger::Trigger;
+use escapement_executor::{ParameterSchema, count_patterns};
+use escapement_formats::json::{
+    Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
+};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::parameter_references::{ReferenceScope, check_references};
+use super::{TaskNames, predecessors, step_order, steps_pointer};
+
+const NAME_BYTES_MAX: usize = 64;
+const SCHEMA_BYTES_MAX: usize = 16 * 1024;
+/// Regular expressions in all parameters of a task. Each attempt compiles them.
+const PATTERNS_MAX: usize = 32;
+/// How deep a given value may be nested. The documents that hold it add levels of their own.
+const VALUE_DEPTH_MAX: usize = 32;
+/// The only source that every execution has.
+const SCHEDULED_AT: &str = "/scheduled_at";
+
+/// Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
+/// `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
+/// `/event/payload/commit`.
+#[derive(Debug, ToSchema)]
+#[schema(value_type = BTreeMap<String, Object>)]
+pub(crate) struct TaskParameters(#[expect(dead_code, reason = "only its schema is used")] Value);
+
+impl Encode<BTreeMap<String, Parameter>> for TaskParameters {
+    fn encode(parameters: &BTreeMap<String, Parameter>) -> impl Serialize {
+        parameters
+            .iter()
+            .map(|(name, parameter)| (name, raw(&written(parameter))))
+            .collect::<BTreeMap<_, _>>()
+    }
+}
+
+/// A parameter as its author wrote it.
+fn written(parameter: &Parameter) -> String {
+    let keywords = parameter.schema.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    let keywords = keywords.filter(|keywords| !keywords.is_empty()).map(str::to_owned);
+    let default = parameter.default.as_ref().map(|default| format!(r#""default":{default}"#));
+    let from = parameter.from.as_ref().map(|from| format!(r#""from":{}"#, quoted(from)));
+    format!("{{{}}}", [keywords, default, from].into_iter().flatten().collect::<Vec<_>>().join(","))
+}
+
+/// Reads `parameters`.
+pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, Parameter>> {
+    let entries = field.entries_up_to(PARAMETERS_MAX, "parameters", errors)?;
+    let mut parameters = BTreeMap::new();
+    let mut patterns = 0;
+    for (name, field) in entries {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            let detail =
+                format!("a parameter's name has 1 to {NAME_BYTES_MAX} ASCII letters, digits, `-` and `_`");
+            errors.add(&field.pointer, detail);
+        }
+        let Some(parameter) = read_one(&field, errors) else { continue };
+        patterns += count_patterns(&parameter.schema);
+        if patterns > PATTERNS_MAX {
+            errors
+                .add(&field.pointer, format!("a task's parameters may have at most {PATTERNS_MAX} patterns"));
+            break;
+        }
+        match ParameterSchema::compile(&parameter.schema) {
+            Ok(schema) => {
+                if let Some(Err(error)) = parameter.default.as_deref().map(|default| schema.check(default)) {
+                    errors.add(format!("{}/default{}", field.pointer, error.pointer), error.detail);
+                }
+            }
+            Err(error) => errors.add(format!("{}{}", field.pointer, error.pointer), error.detail),
+        }
+        parameters.insert(name, parameter);
+    }
+    let defaults: usize =
+        parameters.values().filter_map(|parameter| parameter.default.as_ref()).map(String::len).sum();
+    if defaults > PARAMETER_VALUES_BYTES_MAX {
+        errors.add(&field.pointer, too_long(defaults));
+    }
+    Some(parameters)
+}
+
+fn read_one(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Parameter> {
+    let Some(entries) = field.node.entries() else {
+        errors
+            .add(&field.pointer, r#"expected a JSON Schema, such as {"type": "string", "default": "shop"}"#);
+        return None;
+    };
+    let (mut keywords, mut default, mut from) = (Vec::new(), None, None);
+    for (keyword, value) in entries {
+        match keyword.as_str() {
+            "default" => default = Some(value.compact()),
+            "from" => from = Field::new(value, field.pointer_to("from")).line(POINTER_BYTES_MAX, errors),
+            _ => keywords.push(format!("{}:{}", quoted(&keyword), value.compact())),
+        }
+    }
+    let schema = format!("{{{}}}", keywords.join(","));
+    if schema.len() > SCHEMA_BYTES_MAX {
+        let detail = format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes, got {}", schema.len());
+        errors.add(&field.pointer, detail);
+        return None;
+    }
+    Some(Parameter { schema, default, from })
+}
+
+fn too_long(bytes: usize) -> String {
+    format!("the values may have at most {PARAMETER_VALUES_BYTES_MAX} bytes of JSON in total, got {bytes}")
+}
+
+/// Checks parameters against the trigger, and the references of every action. Replaces the names of
+/// predecessors in `from` with ids.
+pub(super) fn check(
+    definition: &mut Definition,
+    task: &Field<'_>,
+    task_names: &TaskNames,
+    errors: &mut ValidationErrors,
+) {
+    for (name, parameter) in &mut definition.parameters {
+        let place = format!("{}/parameters/{name}", task.pointer);
+        match parameter.from.as_deref().map(|from| source(from, &definition.trigger, task_names)) {
+            Some(Ok(from)) if from == SCHEDULED_AT && !accepts_text(parameter) => {
+                errors.add(
+                    format!("{place}/type"),
+                    "`/scheduled_at` is a string, such as `2027-01-31T02:00:00Z`",
+                );
+            }
+            Some(Ok(from)) => parameter.from = Some(from),
+            Some(Err(detail)) => errors.add(format!("{place}/from"), detail),
+            None if parameter.default.is_none() && definition.trigger != Trigger::Manual => {
+                errors.add(place, "this task starts by itself, so each parameter needs `default` or `from`");
+            }
+            None => {}
+        }
+    }
+    let (parameters, steps) = (&definition.parameters, definition.action.steps());
+    if steps.is_empty() {
+        if !parameters.is_empty() {
+            let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new() };
+            check_references(&definition.action, &scope, &task.pointer_to("action"), errors);
+        }
+        return;
+    }
+    let all = format!("{}{}", task.pointer, steps_pointer(task.node));
+    let ancestors = step_order::ancestors(steps);
+    for (step, action) in steps.iter().filter_map(|step| Some((step, step.action()?))) {
+        let scope = ReferenceScope {
+            parameters,
+            axes: step.matrix.keys().map(String::as_str).collect(),
+            ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
+        };
+        check_references(action, &scope, &format!("{all}/{}/action", step.name), errors);
+    }
+}
+
+fn accepts_text(parameter: &Parameter) -> bool {
+    let types = types_of(&serde_json::from_str(&parameter.schema).unwrap_or_default());
+    types.is_empty() || types.contains(&"string")
+}
+
+/// Checks a `from`, and returns it as it is stored.
+fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<String, String> {
+    let path = steps(from).unwrap_or_default();
+    let path: Vec<&str> = path.iter().map(String::as_str).collect();
+    match (&path[..], trigger) {
+        (["scheduled_at"], _)
+        | (["event"] | ["event", "name" | "at"] | ["event", "payload", ..], Trigger::Event { .. }) => {
+            Ok(from.to_owned())
+        }
+        (
+            ["tasks", _] | ["tasks", _, "execution_id" | "status"] | ["tasks", _, "result", ..],
+            Trigger::After { tasks, .. },
+        ) => predecessors::resolve_source(from, tasks, task_names).unwrap_or_else(|| Ok(from.to_owned())),
+        _ => {
+            let others = match trigger {
+                Trigger::Event { .. } => ", `/event/name`, `/event/at` and `/event/payload/…`",
+                Trigger::After { .. } => ", and `execution_id`, `status` and `result/…` below `/tasks/TASK`",
+                _ => "",
+            };
+            Err(format!(
+                "the cause has no `{}`; with this trigger it has only `{SCHEDULED_AT}`{others}",
+                shown(from)
+            ))
+        }
+    }
+}
+
+/// The body of a manual start.
+#[derive(Debug, ToSchema)]
+pub struct RunRequest {
+    /// Values for the task's parameters, by name. Omitted ones get their defaults.
+    #[schema(value_type = Option<Object>, example = json!({ "database": "crm" }))]
+    pub parameters: Option<Value>,
+}
+
+/// Validates the body of a manual start. Returns the given values as a JSON object, unless there are none.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn run_values(
+    parameters: &BTreeMap<String, Parameter>,
+    body: Option<Node<'_>>,
+) -> Result<Option<String>, Vec<ValidationError>> {
+    let mut errors = ValidationErrors::default();
+    let body = body.filter(|body| body.shape() != Shape::Null).map(|body| Field::new(body, ""));
+    let mut given = BTreeMap::new();
+    if let Some(mut fields) = body.as_ref().and_then(|body| body.object(&mut errors)) {
+        let entries = |field: &Field<'_>, errors: &mut ValidationErrors| {
+            let entries = field.entries_up_to(PARAMETERS_MAX, "parameters", errors)?;
+            Some(entries.into_iter().map(|(name, value)| (name, value.node.compact())).collect())
+        };
+        given = fields.read("parameters", &mut errors, entries).unwrap_or_default();
+        fields.finish("a manual start", &mut errors);
+    }
+    let defaults = parameters.iter().filter(|(name, _)| !given.contains_key(*name));
+    let defaults = defaults.filter_map(|(_, parameter)| parameter.default.as_ref());
+    let bytes: usize = given.values().chain(defaults).map(String::len).sum();
+    if bytes > PARAMETER_VALUES_BYTES_MAX {
+        errors.add("/parameters", too_long(bytes));
+    }
+    if errors.is_empty() {
+        check_values(parameters, &given, &mut errors);
+    }
+    if !errors.is_empty() {
+        return Err(errors.into_vec());
+    }
+    let values: BTreeMap<_, _> = given.into_iter().map(|(name, value)| (name, Json::Plain(value))).collect();
+    Ok((!values.is_empty()).then(|| Json::Object(values).to_string()))
+}
+
+fn check_values(
+    parameters: &BTreeMap<String, Parameter>,
+    given: &BTreeMap<String, String>,
+    errors: &mut ValidationErrors,
+) {
+    let names: Vec<&str> = parameters.keys().map(String::as_str).collect();
+    for (name, value) in given {
+        let place = format!("/parameters/{}", escaped(name));
+        let Some(parameter) = parameters.get(name) else {
+            let advice = if names.is_empty() { "the task has none".into() } else { suggestion(name, &names) };
+            errors.add(place, format!("unknown parameter `{}`; {advice}", shown(name)));
+            continue;
+        };
+        if Json::parse(value).is_none_or(|value| depth(&value) > VALUE_DEPTH_MAX) {
+            errors.add(place, format!("a value may be nested at most {VALUE_DEPTH_MAX} deep"));
+        } else if let Err(error) =
+            ParameterSchema::compile(&parameter.schema).and_then(|schema| schema.check(value))
+        {
+            errors.add(format!("{place}{}", error.pointer), error.detail);
+        }
+    }
+    for (name, parameter) in parameters {
+        if is_required_parameter(parameter) && !given.contains_key(name) {
+            errors.add(
+                format!("/parameters/{name}"),
+                "a value is required, because this parameter has no default",
+            );
+        }
+    }
+}
+
+fn depth(value: &Json) -> usize {
+    match value {
+        Json::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        Json::List(elements) => 1 + elements.iter().map(depth).max().unwrap_or(0),
+        Json::Text(_) | Json::Plain(_) => 0,
+    }
+}
+
+/// Whether a manual start must give a value. It has no event and no predecessors to take one from.
+#[must_use]
+pub fn is_required_parameter(parameter: &Parameter) -> bool {
+    parameter.default.is_none() && parameter.from.as_deref() != Some(SCHEDULED_AT)
+}
+
+/// The JSON types that a schema names; empty if it names none.
+fn types_of(schema: &Value) -> Vec<&'static str> {
+    let all = ["string", "integer", "number", "boolean", "null", "array", "object"];
+    let named = &schema["type"];
+    let is_named = |name: &&str| {
+        *named == **name || named.as_array().is_some_and(|list| list.iter().any(|one| *one == **name))
+    };
+    all.into_iter().filter(is_named).collect()
+}
+
+/// Converts text from a command line or a form to the JSON text of a parameter's value.
+///
+/// The text is a string if the schema accepts that, and otherwise JSON. A schema that says nothing about the
+/// type gets JSON if the text is JSON. Text that fits neither stays a string, for validation to report.
+#[must_use]
+pub fn typed_value(schema: &Value, text: &str) -> String {
+    let string = quoted(text);
+    let Ok(json) = escapement_formats::json::parse(text.as_bytes()).map(Node::compact) else { return string };
+    let mut keywords = schema.as_object().cloned().unwrap_or_default();
+    keywords.retain(|keyword, _| !matches!(keyword.as_str(), "default" | "from"));
+    let compiled = ParameterSchema::compile(&Value::Object(keywords).to_string()).ok();
+    let accepts = |value: &str| compiled.as_ref().is_some_and(|schema| schema.check(value).is_ok());
+    let has_any = |keywords: &[&str]| keywords.iter().any(|keyword| schema.get(keyword).is_some());
+    let is_string = match types_of(schema)[..] {
+        ["string"] => true,
+        [] if !has_any(&["enum", "const", "allOf", "anyOf", "oneOf"]) => {
+            schema["default"].is_string() || has_any(&["pattern", "format", "minLength", "maxLength"])
+        }
+        _ => accepts(&string),
+    };
+    if is_string { string } else { json }
+}

@@ -1,0 +1,141 @@
+//! Validates an attempt's parameters before it starts, and substitutes values into the actions that cannot
+//! refer to secrets.
+//!
+//! Invariant: no attempt starts with a value that its schema rejects. Values from events reach an execution
+//! unchecked, because the replicated state must not depend on a validator.
+
+mod schema;
+
+use std::sync::Arc;
+
+use escapement_actors::ports::{
+    AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
+};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::json::Json;
+use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_domain::replica::chains::AttemptValues;
+use escapement_domain::task::action::Action;
+use escapement_formats::json::shown;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+pub use self::schema::{ParameterSchema, count_patterns};
+use super::{failure, secrets};
+
+/// Validates an attempt's values, and substitutes them into a queue payload or the parameters of a builtin.
+/// Calls and programs are returned unchanged: they get their values together with their secrets.
+///
+/// # Errors
+/// A message that says which value is missing or invalid.
+pub fn with_checked_values(mut action: Action, values: &AttemptValues) -> Result<Action, String> {
+    if !values.parameters.is_empty() {
+        check(values)?;
+    }
+    if let Action::Queue { payload: Some(json), .. } | Action::Builtin { parameters: Some(json), .. } =
+        &mut action
+    {
+        secrets::substitute_values(json, &values.document)?;
+    }
+    Ok(action)
+}
+
+fn check(values: &AttemptValues) -> Result<(), String> {
+    let document = secrets::parse_values(&values.document)?;
+    for (name, parameter) in &values.parameters {
+        let Some(value) = document.at(&format!("/parameters/{name}")).map(Json::to_string) else {
+            let source = parameter.from.as_deref().map(|from| format!("the cause has no `{}`", shown(from)));
+            let source = source.unwrap_or_else(|| "none was given".into());
+            return Err(format!(
+                "the parameter `{name}` has no value: {source}, or the values exceed {PARAMETER_VALUES_BYTES_MAX} \
+                 bytes in total"
+            ));
+        };
+        let checked = ParameterSchema::compile(&parameter.schema).and_then(|schema| schema.check(&value));
+        checked.map_err(|error| format!("invalid parameter `{name}{}`: {}", error.pointer, error.detail))?;
+    }
+    Ok(())
+}
+
+/// As [`with_checked_values`], on another thread: compiling and matching patterns can take many milliseconds.
+#[expect(clippy::disallowed_methods, reason = "executors are adapters, which the simulation replaces")]
+async fn check_in_background(action: Action, values: Arc<AttemptValues>) -> Result<Action, String> {
+    if values.parameters.is_empty() {
+        return with_checked_values(action, &values);
+    }
+    let checked = tokio::task::spawn_blocking(move || with_checked_values(action, &values)).await;
+    checked.map_err(|error| format!("cannot validate the parameters: {error}"))?
+}
+
+/// Checks an attempt's values before passing it to the inner executor.
+pub(crate) struct ValueChecker {
+    pub(crate) inner: Arc<dyn Executor>,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl Executor for ValueChecker {
+    fn run(
+        &self,
+        mut order: AttemptOrder,
+        output: Arc<dyn OutputSink>,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'static, Finished> {
+        let Some(values) = order.values.clone() else { return self.inner.run(order, output, cancel) };
+        let (inner, clock) = (self.inner.clone(), self.clock.clone());
+        async move {
+            match check_in_background(order.action, values).await {
+                Ok(action) => {
+                    order.action = action;
+                    inner.run(order, output, cancel).await
+                }
+                Err(error) => {
+                    output.write(OutputChunk {
+                        at: clock.now(),
+                        stream: OutputStream::System,
+                        text: error.clone(),
+                    });
+                    AttemptEnd::from(failure(FailureClass::Inputs, error)).into()
+                }
+            }
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::task::parameters::Parameter;
+
+    use super::*;
+
+    fn payload_with(parameters: &str) -> Result<Action, String> {
+        let count = Parameter {
+            schema: r#"{"type":"integer","minimum":1}"#.into(),
+            default: None,
+            from: Some("/event/payload/n".into()),
+        };
+        let values = AttemptValues {
+            document: format!(r#"{{"parameters":{parameters}}}"#),
+            parameters: [("count".to_owned(), count)].into(),
+        };
+        with_checked_values(queued(r#"["{{parameters.count}}","{{secrets.key}}"]"#), &values)
+    }
+
+    fn queued(payload: &str) -> Action {
+        Action::Queue { queue: "q".into(), payload: Some(payload.into()) }
+    }
+
+    #[test]
+    fn a_payload_gets_values_but_no_secrets() {
+        assert_eq!(payload_with(r#"{"count":3}"#), Ok(queued(r#"[3,"{{secrets.key}}"]"#)));
+    }
+
+    #[test]
+    fn an_invalid_or_missing_value_is_named() {
+        let invalid = payload_with(r#"{"count":0}"#).expect_err("too small");
+        assert!(invalid.starts_with("invalid parameter `count`: "), "{invalid}");
+        let missing = payload_with("{}").expect_err("no value");
+        assert!(missing.contains("`count` has no value: the cause has no `/event/payload/n`"), "{missing}");
+    }
+}

@@ -1,0 +1,305 @@
+//! The JSON Schema (draft 2020-12) of a parameter.
+//!
+//! Invariant: validation reads no file or URL, and its work is bounded. Schemas cannot refer to other schemas,
+//! their size is limited, and patterns run on an engine without backtracking.
+
+use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
+use escapement_formats::json::{ValidationError, escaped, shown, suggestion};
+use regex::RegexBuilder;
+use serde_json::Value;
+
+/// How deep schemas may be nested.
+const DEPTH_MAX: usize = 8;
+/// The number of schemas in one parameter, including its own.
+const SUBSCHEMAS_MAX: usize = 64;
+const PATTERN_BYTES_MAX: usize = 256;
+/// The size of a compiled pattern, to which the time per matched byte is proportional.
+const COMPILED_PATTERN_BYTES_MAX: usize = 512 * 1024;
+/// Messages can quote a value or a long `enum`.
+const MESSAGE_BYTES_MAX: usize = 512;
+const LOCATION: &str = "urn:escapement:parameter";
+
+/// Keywords whose value is a schema, a list of schemas, and an object of schemas.
+const OF_SCHEMA: [&str; 8] =
+    ["items", "contains", "additionalProperties", "propertyNames", "not", "if", "then", "else"];
+const OF_LIST: [&str; 4] = ["prefixItems", "allOf", "anyOf", "oneOf"];
+const OF_OBJECT: [&str; 3] = ["properties", "patternProperties", "dependentSchemas"];
+const PLAIN: [&str; 24] = [
+    "type",
+    "enum",
+    "const",
+    "title",
+    "description",
+    "examples",
+    "format",
+    "pattern",
+    "minLength",
+    "maxLength",
+    "minimum",
+    "maximum",
+    "exclusiveMinimum",
+    "exclusiveMaximum",
+    "multipleOf",
+    "minItems",
+    "maxItems",
+    "uniqueItems",
+    "minContains",
+    "maxContains",
+    "required",
+    "dependentRequired",
+    "minProperties",
+    "maxProperties",
+];
+const FORMATS: [&str; 12] = [
+    "date",
+    "time",
+    "date-time",
+    "duration",
+    "email",
+    "hostname",
+    "ipv4",
+    "ipv6",
+    "uri",
+    "uri-reference",
+    "uuid",
+    "json-pointer",
+];
+
+/// A compiled schema.
+pub struct ParameterSchema {
+    schemas: Schemas,
+    root: SchemaIndex,
+}
+
+impl std::fmt::Debug for ParameterSchema {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("ParameterSchema")
+    }
+}
+
+impl ParameterSchema {
+    /// Compiles a schema from JSON text.
+    ///
+    /// # Errors
+    /// The first problem, with a pointer into the schema.
+    pub fn compile(text: &str) -> Result<Self, ValidationError> {
+        let schema = parse(text)?;
+        let mut count = 0;
+        visit(&schema, "", 0, &mut |subschema, pointer| {
+            count += 1;
+            if count > SUBSCHEMAS_MAX {
+                return Err(error(
+                    "",
+                    format!("a parameter may consist of at most {SUBSCHEMAS_MAX} schemas"),
+                ));
+            }
+            check_keywords(subschema, pointer)
+        })?;
+        let mut compiler = Compiler::new();
+        // The default loader reads files.
+        compiler.use_loader(Box::new(SchemeUrlLoader::new()));
+        compiler.set_default_draft(Draft::V2020_12);
+        compiler.enable_format_assertions();
+        let mut schemas = Schemas::new();
+        compiler.add_resource(LOCATION, schema).map_err(|cause| error("", cause.to_string()))?;
+        match compiler.compile(LOCATION, &mut schemas) {
+            Ok(root) => Ok(Self { schemas, root }),
+            Err(boon::CompileError::ValidationError { src, .. }) => Err(first_cause(&src)),
+            Err(other) => Err(error("", format!("invalid JSON Schema: {other:#}"))),
+        }
+    }
+
+    /// Validates a value given as JSON text.
+    ///
+    /// # Errors
+    /// The first problem, with a pointer into the value.
+    pub fn check(&self, value: &str) -> Result<(), ValidationError> {
+        let value = parse(value)?;
+        self.schemas.validate(&value, self.root).map_err(|cause| first_cause(&cause))
+    }
+}
+
+/// The number of regular expressions in a schema, which decides how long it takes to compile.
+#[must_use]
+pub fn count_patterns(schema: &str) -> usize {
+    let mut count = 0;
+    // An invalid schema is reported when it is compiled.
+    let _ = visit(&parse(schema).unwrap_or_default(), "", 0, &mut |subschema, _| {
+        count += patterns(subschema).count();
+        Ok(())
+    });
+    count
+}
+
+fn parse(text: &str) -> Result<Value, ValidationError> {
+    serde_json::from_str(text).map_err(|cause| error("", format!("cannot be validated: {cause}")))
+}
+
+fn error(pointer: impl Into<String>, mut detail: String) -> ValidationError {
+    if detail.len() > MESSAGE_BYTES_MAX {
+        detail.truncate(detail.floor_char_boundary(MESSAGE_BYTES_MAX));
+        detail.push('…');
+    }
+    ValidationError { pointer: pointer.into(), detail }
+}
+
+fn first_cause(cause: &boon::ValidationError<'_, '_>) -> ValidationError {
+    if let Some(first) = cause.causes.first().filter(|_| !matches!(cause.kind, ErrorKind::OneOf(Some(_)))) {
+        return first_cause(first);
+    }
+    let detail = match &cause.kind {
+        ErrorKind::Type { got, want } => {
+            let allowed: Vec<String> = want.iter().map(|kind| kind.to_string()).collect();
+            format!("expected {}, got {got}", allowed.join(" or "))
+        }
+        ErrorKind::Enum { want } => {
+            let allowed: Vec<String> = want.iter().map(Value::to_string).collect();
+            format!("expected one of {}", allowed.join(", "))
+        }
+        ErrorKind::Minimum { got, want } => format!("must be at least {want}, got {got}"),
+        ErrorKind::Maximum { got, want } => format!("must be at most {want}, got {got}"),
+        ErrorKind::Pattern { want, .. } => format!("must match the pattern `{want}`"),
+        other => other.to_string(),
+    };
+    error(cause.instance_location.to_string(), detail)
+}
+
+/// Calls `each` with a schema and all schemas in it.
+fn visit(
+    schema: &Value,
+    pointer: &str,
+    depth: usize,
+    each: &mut impl FnMut(&Value, &str) -> Result<(), ValidationError>,
+) -> Result<(), ValidationError> {
+    if depth > DEPTH_MAX {
+        return Err(error(pointer, format!("schemas may be nested at most {DEPTH_MAX} deep")));
+    }
+    each(schema, pointer)?;
+    for (keyword, value) in schema.as_object().into_iter().flatten() {
+        let place = format!("{pointer}/{}", escaped(keyword));
+        if OF_SCHEMA.contains(&keyword.as_str()) {
+            visit(value, &place, depth + 1, each)?;
+        } else if OF_LIST.contains(&keyword.as_str()) {
+            for (index, element) in value.as_array().into_iter().flatten().enumerate() {
+                visit(element, &format!("{place}/{index}"), depth + 1, each)?;
+            }
+        } else if OF_OBJECT.contains(&keyword.as_str()) {
+            for (name, field) in value.as_object().into_iter().flatten() {
+                visit(field, &format!("{place}/{}", escaped(name)), depth + 1, each)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses what JSON Schema would ignore, such as a misspelt keyword, and what has no bound.
+fn check_keywords(schema: &Value, pointer: &str) -> Result<(), ValidationError> {
+    let known = [&PLAIN[..], &OF_SCHEMA, &OF_LIST, &OF_OBJECT].concat();
+    for (keyword, value) in schema.as_object().into_iter().flatten() {
+        let detail = match (keyword.as_str(), value) {
+            ("format", Value::String(format)) if !FORMATS.contains(&format.as_str()) => {
+                format!("unknown format `{}`; {}", shown(format), suggestion(format, &FORMATS))
+            }
+            ("required", Value::Bool(_)) => {
+                "expected a list of property names; a parameter is required unless it has a default"
+                    .to_owned()
+            }
+            ("default" | "from", _) => format!("`{keyword}` applies only to a whole parameter"),
+            (keyword, _) if keyword.starts_with('$') => {
+                format!("`{}` is not supported: write the schema out, in draft 2020-12", shown(keyword))
+            }
+            (keyword, _) if !known.contains(&keyword) => {
+                let offered = [&["default", "from"], &known[..]].concat();
+                format!("unknown keyword `{}`; {}", shown(keyword), suggestion(keyword, &offered))
+            }
+            _ => continue,
+        };
+        return Err(error(format!("{pointer}/{}", escaped(keyword)), detail));
+    }
+    patterns(schema).try_for_each(|(keyword, pattern)| {
+        check_pattern(pattern).map_err(|detail| error(format!("{pointer}/{keyword}"), detail))
+    })
+}
+
+/// The regular expressions of one schema, each with its keyword.
+fn patterns(schema: &Value) -> impl Iterator<Item = (&'static str, &str)> {
+    let of_names = schema["patternProperties"].as_object().into_iter().flatten();
+    let of_names = of_names.map(|(pattern, _)| ("patternProperties", pattern.as_str()));
+    schema["pattern"].as_str().map(|pattern| ("pattern", pattern)).into_iter().chain(of_names)
+}
+
+fn check_pattern(pattern: &str) -> Result<(), String> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(format!("a pattern may have at most {PATTERN_BYTES_MAX} bytes, got {}", pattern.len()));
+    }
+    // In JSON Schema these classes are ASCII, and so much smaller than the `regex` crate's.
+    let mut ascii = String::new();
+    let mut characters = pattern.chars();
+    while let Some(character) = characters.next() {
+        match (character == '\\').then(|| characters.next()).flatten() {
+            Some('d') => ascii.push_str("[0-9]"),
+            Some('D') => ascii.push_str("[^0-9]"),
+            Some('w') => ascii.push_str("[0-9A-Z_a-z]"),
+            Some('W') => ascii.push_str("[^0-9A-Z_a-z]"),
+            escape => ascii.extend([character].into_iter().chain(escape)),
+        }
+    }
+    match RegexBuilder::new(&ascii).size_limit(COMPILED_PATTERN_BYTES_MAX).build() {
+        Ok(_) => Ok(()),
+        Err(regex::Error::CompiledTooBig(_)) => {
+            Err("the pattern is too complex: use `maxLength` instead of large repetition counts".into())
+        }
+        Err(cause) => {
+            let cause = cause.to_string();
+            let reason = cause.lines().next_back().unwrap_or_default().trim_start_matches("error: ");
+            Err(format!("invalid pattern: {reason}"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn shown_error(error: &ValidationError) -> String {
+        format!("{}: {}", error.pointer, error.detail)
+    }
+
+    #[test]
+    fn an_invalid_value_is_reported_with_its_place() {
+        for (schema, value, expected) in [
+            (json!({ "type": "integer" }), r#""7""#, ": expected integer, got string"),
+            (json!({ "enum": ["shop", "crm"] }), r#""hr""#, r#": expected one of "shop", "crm""#),
+            (json!({ "items": { "minimum": 1 } }), "[1,0]", "/1: must be at least 1, got 0"),
+            (json!({ "pattern": r"^\w{1,200}$" }), r#""ü""#, ": must match the pattern"),
+            (json!({ "pattern": "^.{1,255}$" }), r#""""#, ": must match the pattern"),
+            (json!({ "format": "date" }), r#""2026-02-30""#, ": '2026-02-30' is not valid date"),
+        ] {
+            let compiled = ParameterSchema::compile(&schema.to_string()).expect("a valid schema");
+            let found = shown_error(&compiled.check(value).expect_err(value));
+            assert!(found.starts_with(expected), "{found}");
+        }
+    }
+
+    #[test]
+    fn a_schema_that_is_invalid_or_unbounded_is_refused() {
+        let deep = (0..=DEPTH_MAX).fold(json!({}), |inner, _| json!({ "not": inner }));
+        for (schema, expected) in [
+            (json!({ "type": "text" }), "/type: expected one of"),
+            (json!({ "minimum": "1" }), "/minimum: expected number"),
+            (json!({ "minimun": 1 }), "/minimun: unknown keyword `minimun`; did you mean `minimum`?"),
+            (json!({ "items": { "$ref": "#" } }), "/items/$ref: `$ref` is not supported"),
+            (json!({ "$schema": "file:///absent/schema.json" }), "/$schema: `$schema` is not supported"),
+            (json!({ "format": "colour" }), "/format: unknown format"),
+            (json!({ "pattern": "(?=a)" }), "/pattern: invalid pattern: look-around"),
+            (json!({ "pattern": "(a{999}){999}" }), "/pattern: the pattern is too complex"),
+            (json!({ "anyOf": vec![json!({}); SUBSCHEMAS_MAX] }), "at most 64 schemas"),
+            (deep, "nested at most 8 deep"),
+        ] {
+            let found = shown_error(&ParameterSchema::compile(&schema.to_string()).expect_err(expected));
+            assert!(found.contains(expected), "{found}");
+        }
+    }
+}

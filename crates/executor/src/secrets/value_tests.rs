@@ -1,0 +1,123 @@
+//! Substitution of values together with secrets.
+
+use std::sync::Arc;
+
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::json::Json;
+use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::inputs;
+use escapement_domain::task::trigger::Trigger;
+use serde_json::{Value, json};
+
+use super::SecretSource;
+use super::substitution::{Refusal, Substitution};
+
+fn substituted(mut action: Action, parameters: Option<Value>) -> Result<Action, Refusal> {
+    let secrets: SecretSource = Arc::new(|_, _| Ok("{{parameters.a}}!".to_owned()));
+    let id_token = |_: &str| Ok("token".to_owned());
+    let values = parameters.and_then(|values| Json::parse(&json!({ "parameters": values }).to_string()));
+    let mut substitution = Substitution::new("acme", &secrets, &id_token).with_values(values.as_ref());
+    match &mut action {
+        Action::Http(call) => substitution.apply_to_call(call)?,
+        Action::Process(program) => substitution.apply_to_program(program)?,
+        _ => unreachable!("only calls and programs have secrets"),
+    }
+    Ok(action)
+}
+
+fn call(url: &str, header: (&str, &str), body: &str) -> Action {
+    Action::Http(HttpAction {
+        method: "POST".into(),
+        url: url.into(),
+        headers: [(header.0.to_owned(), header.1.to_owned())].into(),
+        body: Some(body.into()),
+        completion: Completion::Response,
+    })
+}
+
+fn program(argument: &str, stdin: &str) -> Action {
+    let (args, stdin) = (vec![argument.into()], Some(stdin.into()));
+    Action::Process(ProcessAction { args, stdin, ..ProcessAction::new("/bin/cat") })
+}
+
+#[test]
+fn a_value_is_encoded_for_its_place_in_a_body() {
+    let values = json!({ "a": "x&\"<", "n": 7, "list": [1, "b"] });
+    for (content_type, body, expected) in [
+        ("application/json", r#"{"k":"{{parameters.n}}"}"#, r#"{"k":7}"#),
+        ("application/json", r#"["{{ parameters.list }}","{{parameters.list.1}}"]"#, r#"[[1,"b"],"b"]"#),
+        ("application/json", r#"{"{{parameters.n}}":"{{parameters.n}}{{parameters.n}}"}"#, r#"{"7":"77"}"#),
+        ("application/json", r#"["\"{{parameters.n}}","={{parameters.a}}"]"#, r#"["\"7","=x&\"<"]"#),
+        ("application/json", r#""{{parameters.list}}""#, r#"[1,"b"]"#),
+        ("application/x-ndjson", r#""[{{parameters.a}},\"{{parameters.n}}\"]""#, r#""[\"x&\\\"<\",7]""#),
+        ("application/x-ndjson", r#""[\"={{parameters.a}}\"]""#, r#""[\"=x&\\\"<\"]""#),
+        ("application/x-www-form-urlencoded", r#""k={{parameters.a}}""#, r#""k=x%26%22%3C""#),
+        ("text/xml", r#""<k>{{parameters.a}}</k>""#, r#""<k>x&amp;&quot;&lt;</k>""#),
+    ] {
+        let with = |body| call("https://h/", ("Content-Type", content_type), body);
+        assert_eq!(substituted(with(body), Some(values.clone())).expect(body), with(expected));
+    }
+}
+
+#[test]
+fn a_value_stays_in_its_part_of_the_url() {
+    let with = |url| call(url, ("Accept", "*/*"), "null");
+    let written = with("https://h/x/{{parameters.a}}/y?q={{parameters.a}}");
+    let found = substituted(written.clone(), Some(json!({ "a": "../b?c&d" })));
+    assert_eq!(found.expect("encoded"), with("https://h/x/..%2Fb%3Fc%26d/y?q=..%2Fb%3Fc%26d"));
+    let refusal = substituted(written, Some(json!({ "a": ".." }))).expect_err("it would leave /x");
+    assert_eq!(refusal.class, FailureClass::Inputs);
+}
+
+#[test]
+fn neither_a_value_nor_a_secret_becomes_a_reference() {
+    let values = json!({ "a": "{{secrets.key}}", "b": "{{parameters.a}}", "c": "key" });
+    let written =
+        program("{{parameters.a}} {{parameters.b}} {{secrets.key}}", "{{secrets.{{parameters.c}}}}");
+    let expected = program("{{secrets.key}} {{parameters.a}} {{parameters.a}}!", "{{secrets.key}}");
+    assert_eq!(substituted(written, Some(values)).expect("substituted"), expected);
+}
+
+#[test]
+fn an_input_does_not_become_a_reference() {
+    let mut definition = Definition::new("t", Trigger::Manual, program("", r#"{"own":"{{parameters.a}}"}"#));
+    definition.inputs.insert("/copied".into(), "/event".into());
+    let action = inputs::action_of(definition, Some(r#"{"event":"{{{parameters.a}}"}"#)).expect("inserted");
+    let Ok(Action::Process(found)) = substituted(action, Some(json!({ "a": 1 }))) else {
+        panic!("a program")
+    };
+    let stdin: Value = serde_json::from_str(&found.stdin.expect("stdin")).expect("JSON");
+    assert_eq!(stdin, json!({ "own": 1, "copied": "{{{parameters.a}}" }));
+}
+
+#[test]
+fn standard_input_is_encoded_only_if_it_is_json() {
+    for (stdin, expected) in [
+        (r#"{"k": {{parameters.a}}, "l": "={{parameters.a}}"}"#, r#"{"k": "x\"", "l": "=x\""}"#),
+        (r#"say "{{parameters.a}}""#, r#"say "x"""#),
+    ] {
+        let found = substituted(program("", stdin), Some(json!({ "a": "x\"" })));
+        assert_eq!(found.expect(stdin), program("", expected));
+    }
+}
+
+#[test]
+fn a_task_without_values_keeps_its_text() {
+    let written = program("{{parameters.a}}", r#"{"k":"{{matrix.env}}"}"#);
+    assert_eq!(substituted(written.clone(), None).expect("unchanged"), written);
+}
+
+#[test]
+fn a_value_that_is_missing_or_does_not_fit_fails_the_inputs() {
+    let values = json!({ "a": "two\nlines\u{0}", "host": "h" });
+    for (action, expected) in [
+        (program("{{parameters.a.b}}", ""), "there is no `b` in `parameters.a`"),
+        (program("{{parameters.a}}", ""), "contains NUL"),
+        (call("https://h/", ("X-A", "{{parameters.a}}"), "null"), "which a header cannot hold"),
+        (call("https://{{parameters.host}}/", ("X-A", "{{secrets.key}}"), "null"), "cannot choose the host"),
+    ] {
+        let refusal = substituted(action, Some(values.clone())).expect_err(expected);
+        assert!(refusal.class == FailureClass::Inputs && refusal.error.contains(expected), "{refusal:?}");
+    }
+}
