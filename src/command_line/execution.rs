@@ -41,6 +41,7 @@ Examples:
 
 const RETRY_EXAMPLES: &str = "Examples:
   escapement execution retry ID
+  escapement execution retry ID --force
   escapement execution retry --all
   escapement execution retry --all --task ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
 
@@ -93,6 +94,9 @@ pub(super) struct RetryOptions {
     /// Retry every permanently failed execution
     #[arg(long)]
     all: bool,
+    /// Run a step that was skipped by its condition; the audit log records who forced it
+    #[arg(long, conflicts_with = "all")]
+    force: bool,
     #[command(flatten)]
     filter: DeadLetterFilter,
 }
@@ -141,7 +145,7 @@ pub(super) struct ListOptions {
     /// Only executions of this task
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
-    /// Only executions in this run of a chain
+    /// Only executions in this run. A workflow's steps are listed only with this option
     #[arg(long, value_name = "ID", value_parser = parse_execution)]
     run: Option<ExecutionId>,
     /// Only executions with this status
@@ -252,6 +256,7 @@ impl RetryOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(id) = self.id else { return self.retry_all(client, screen).await };
         let request = Request::post(ExecutionName { id }.path(&["retry"])).with_fresh_key()?;
+        let request = request.query("force", self.force.then_some(true));
         let response = client.execute(&request).await?;
         screen.confirmation(&response, &format!("retrying execution {id}"))
     }
@@ -313,7 +318,7 @@ fn table(executions: &[Execution], zone: Zone) -> String {
     for execution in executions {
         table.row([
             execution.id.clone(),
-            shortened(execution.task_label()),
+            shortened(&task_and_step(execution)),
             execution.trigger.to_string(),
             execution.status.to_string(),
             short_time(&execution.scheduled_at, zone),
@@ -323,6 +328,13 @@ fn table(executions: &[Execution], zone: Zone) -> String {
         ]);
     }
     table.to_string()
+}
+
+fn task_and_step(execution: &Execution) -> String {
+    match execution.step {
+        Some(_) => format!("{}/{}", execution.task_label(), super::step_logs::label(execution)),
+        None => execution.task_label().to_owned(),
+    }
 }
 
 /// The reason for the status: the last attempt's error if it failed, else the recorded reason, else what it
@@ -340,6 +352,12 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     sheet.line("task", or_empty(&execution.task_name));
     sheet.line("task id", &execution.task_id);
     sheet.line("run", &execution.run_id);
+    sheet.line("step", or_empty(&execution.step));
+    sheet.line("matrix", raw_text(execution.matrix.as_deref()));
+    sheet.line("parameters", raw_text(execution.parameters.as_deref()));
+    if execution.is_workflow {
+        sheet.line("steps", format!("see `escapement run show {}`", execution.id));
+    }
     sheet.line("task version", execution.task_version.to_string());
     sheet.line("tenant", &execution.tenant);
     sheet.line("trigger", execution.trigger.as_str());

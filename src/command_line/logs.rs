@@ -9,6 +9,7 @@ use clap::Args;
 use escapement_domain::identifier::ExecutionId;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};
+use serde_json::json;
 
 use super::client::{Client, Request};
 use super::completion::task_names;
@@ -18,6 +19,7 @@ use super::failure::Failure;
 use super::log_renderer::LogRenderer;
 use super::response::WithJson;
 use super::screen::{Screen, instant, or_dash};
+use super::step_logs::{StepLogs, label};
 use super::table::visible;
 use super::task_ref::TaskRef;
 use super::zone::Zone;
@@ -32,7 +34,8 @@ const PAGE: u32 = 1_000;
 const TASK_LOGS_EXAMPLES: &str = "\
 Examples:
   escapement logs nightly
-  escapement logs nightly --follow";
+  escapement logs nightly --follow
+  escapement logs release --step test      one step of a workflow";
 
 /// Number of recent executions searched for the latest one that started.
 const RECENT_EXECUTIONS: u32 = 100;
@@ -43,7 +46,9 @@ const LOGS_EXAMPLES: &str = "Examples:
   escapement execution logs ID --follow             until it has ended
   escapement execution logs ID --output json        one JSON object per line: at, stream, text
 
-Output is stored, up to a size limit, on the node that ran the attempt. A terminal shows each line in its final state, with its colours and without other control sequences; a pipe or file gets the text unchanged.";
+Output is stored, up to a size limit, on the node that ran the attempt. A terminal shows each line in its final state, with its colours and without other control sequences; a pipe or file gets the text unchanged.
+
+For a workflow, the output of all steps is printed, each line after its step's name. `--attempt` then selects an attempt of the run.";
 
 /// Print an execution's output
 #[derive(Debug, Args)]
@@ -57,6 +62,9 @@ pub(super) struct LogsOptions {
     /// Keep printing until the execution ends
     #[arg(short, long)]
     follow: bool,
+    /// Only this step of a workflow
+    #[arg(long, value_name = "STEP")]
+    step: Option<String>,
 }
 
 /// Print the output of a task's latest execution, or of the execution with this id
@@ -72,13 +80,18 @@ pub(super) struct TaskLogsOptions {
     /// Keep printing until the execution ends
     #[arg(short, long)]
     follow: bool,
+    /// Only this step of a workflow
+    #[arg(long, value_name = "STEP")]
+    step: Option<String>,
 }
 
 impl TaskLogsOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { named, attempt, follow } = self;
+        let Self { named, attempt, follow, step } = self;
         let execution = ExecutionName { id: find(named, client).await? };
-        LogsOptions { execution, attempt: *attempt, follow: *follow }.run(client, screen).await
+        LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone() }
+            .run(client, screen)
+            .await
     }
 }
 
@@ -110,24 +123,60 @@ async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> 
 }
 
 impl LogsOptions {
+    /// Prints all output of an execution until it ends.
+    pub(super) fn following(id: ExecutionId) -> Self {
+        Self { execution: ExecutionName { id }, attempt: None, follow: true, step: None }
+    }
+
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let is_rendered = screen.style.is_terminal && screen.output == Output::Table;
         let renderer = is_rendered.then(|| LogRenderer::new(screen.style.has_colours));
         let mut printer = Printer { screen, renderer };
-        let outcome = if self.follow {
-            self.follow(client, &mut printer).await
-        } else {
-            self.print(client, &mut printer).await
-        };
+        let outcome = self.print(client, &mut printer).await;
         outcome.and(printer.finish())
     }
 
-    /// Prints output as it is written.
-    async fn follow(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
+    async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
+        let execution: Execution = client.fetch(&Request::get(self.execution.path(&[]))).await?;
+        if execution.is_workflow {
+            let steps = StepLogs { run: &execution.id, step: self.step.as_deref(), round: self.attempt };
+            return if self.follow {
+                steps.follow(client, printer).await
+            } else {
+                steps.print(client, printer).await
+            };
+        }
+        if self.step.is_some() {
+            return Err(Failure::stopped(format!(
+                "--step: execution {} is not the run of a workflow",
+                execution.id
+            )));
+        }
+        let output = ExecutionOutput { execution: &execution.id, attempt: self.attempt };
+        let show = |piece| printer.show(piece, None);
+        if self.follow { output.follow(client, show).await } else { output.read(client, show).await }
+    }
+}
+
+/// The output of one execution.
+pub(super) struct ExecutionOutput<'a> {
+    /// The execution's id.
+    pub(super) execution: &'a str,
+    /// Only this attempt.
+    pub(super) attempt: Option<NonZeroU32>,
+}
+
+impl ExecutionOutput<'_> {
+    /// Shows output as it is written.
+    pub(super) async fn follow(
+        &self,
+        client: &Client,
+        mut show: impl FnMut(WithJson<LogLine>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let mut seen: Option<String> = None;
         let mut tries = 0;
         loop {
-            let mut request = Request::get(self.execution.path(&["logs"]))
+            let mut request = Request::get(["api", "executions", self.execution, "logs"])
                 .query("follow", Some(true))
                 .query("attempt", self.attempt);
             if let Some(id) = &seen {
@@ -138,7 +187,7 @@ impl LogsOptions {
                     while let Some(event) = events.next().await {
                         tries = 0;
                         match event.event.as_deref() {
-                            Some("line") => printer.show(&request.response(event.data).parse()?)?,
+                            Some("line") => show(request.response(event.data).parse()?)?,
                             Some("end") => return Ok(()),
                             _ => {}
                         }
@@ -158,16 +207,20 @@ impl LogsOptions {
         }
     }
 
-    /// Prints the output so far.
-    async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
+    /// Shows the output so far.
+    pub(super) async fn read(
+        &self,
+        client: &Client,
+        mut show: impl FnMut(WithJson<LogLine>) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let mut cursor: Option<String> = None;
         loop {
-            let request = Request::get(self.execution.path(&["logs"]))
+            let request = Request::get(["api", "executions", self.execution, "logs"])
                 .query("attempt", self.attempt)
                 .query("limit", Some(PAGE))
                 .query("cursor", cursor.as_ref());
             let page: List<WithJson<LogLine>> = client.fetch(&request).await?;
-            page.items.iter().try_for_each(|piece| printer.show(piece))?;
+            page.items.into_iter().try_for_each(&mut show)?;
             match page.next_cursor {
                 Some(next) => cursor = Some(next),
                 None => return Ok(()),
@@ -177,20 +230,33 @@ impl LogsOptions {
 }
 
 /// Prints pieces of output: rendered for a terminal, otherwise unchanged.
-struct Printer<'a, 'out> {
+pub(super) struct Printer<'a, 'out> {
     screen: &'a mut Screen<'out>,
     renderer: Option<LogRenderer>,
 }
 
 impl Printer<'_, '_> {
-    fn show(&mut self, piece: &WithJson<LogLine>) -> Result<(), Failure> {
-        let zone = self.screen.zone;
+    /// Prints a piece. `step` is its execution, if the output of several steps is printed together.
+    pub(super) fn show(
+        &mut self,
+        mut piece: WithJson<LogLine>,
+        step: Option<&Execution>,
+    ) -> Result<(), Failure> {
+        let name = step.map(|step| format!("[{}] ", label(step))).unwrap_or_default();
+        let prefix = visible(&format!("{}{name}", prefix(&piece, self.screen.zone)));
+        if let Some((step, fields)) = step.zip(piece.json.as_object_mut()) {
+            fields.insert("execution_id".into(), json!(step.id));
+            fields.insert("step".into(), json!(step.step));
+            fields.insert("matrix".into(), json!(step.matrix));
+        }
         match (self.screen.output, &mut self.renderer) {
             (Output::Json, _) => self.screen.line(&piece.json.to_string()),
-            (Output::Table, None) => self.screen.text(&lines(piece, zone)),
+            (Output::Table, None) => self.screen.text(&lines(&piece, &prefix)),
             (Output::Table, Some(renderer)) => {
-                let source = (u64::from(piece.attempt), piece.stream.clone());
-                let prefix = visible(&prefix(piece, zone));
+                let source = (
+                    u64::from(piece.attempt),
+                    format!("{}{}", piece.stream, step.map_or("", |step| &step.id)),
+                );
                 let rendered: String =
                     piece.text.lines().map(|line| renderer.push(&source, &prefix, line)).collect();
                 self.screen.styled(&rendered)
@@ -208,15 +274,13 @@ fn prefix(piece: &LogLine, zone: Zone) -> String {
     format!("{at} {:<6} ", piece.stream)
 }
 
-fn lines(piece: &LogLine, zone: Zone) -> String {
-    let prefix = prefix(piece, zone);
+fn lines(piece: &LogLine, prefix: &str) -> String {
     piece.text.lines().map(|line| format!("{prefix}{line}\n")).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use chrono_tz::Tz;
-    use serde_json::json;
 
     use super::super::fixtures::read;
     use super::*;
@@ -225,6 +289,10 @@ mod tests {
     fn each_line_says_when_and_from_where() {
         let piece =
             json!({"at": "2026-03-01T00:00:00.010Z", "stream": "stdout", "text": "one\ntwo\n", "attempt": 1});
-        assert_eq!(lines(&read(piece), Zone(Tz::UTC)), "00:00:00.010 stdout one\n00:00:00.010 stdout two\n");
+        let piece = read(piece);
+        assert_eq!(
+            lines(&piece, &prefix(&piece, Zone(Tz::UTC))),
+            "00:00:00.010 stdout one\n00:00:00.010 stdout two\n"
+        );
     }
 }

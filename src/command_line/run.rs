@@ -1,39 +1,86 @@
-//! `run`: commands on whole runs of chains.
+//! `run`: commands on whole runs of workflows and chains.
 
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use escapement_domain::identifier::ExecutionId;
 use escapement_responses::workflows::run::{Run, Step};
+use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
+use serde_json::json;
 
 use super::client::{Client, Request};
+use super::execution::Status;
 use super::failure::Failure;
-use super::parse_execution;
 use super::screen::{Screen, exact_time, or_dash, or_empty, short_time};
 use super::table::{Narrow, Sheet, Table, shortened};
 use super::zone::Zone;
+use super::{parse_execution, value_name};
 
 const EXAMPLES: &str = "Examples:
   escapement run show ID
-  escapement run retry ID       resume from the failed steps; successful steps do not run again
-  escapement run cancel ID      cancel unfinished steps and start no more
+  escapement run show ID --step test --status failed    the failed items of a matrix
+  escapement run retry ID                 resume from the failed steps; successful steps do not run again
+  escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
+  escapement run cancel ID                cancel unfinished steps and start no more, except `always` steps
   escapement execution list --run ID
+
+The execution of a workflow is a run, whose steps are executions too.
 
 A task with \"trigger\": {\"type\": \"after\", \"tasks\": [ID, …], \"condition\": \"all_succeeded\"} runs after others. An execution of a task without predecessors starts a run, which has the same id. Every execution names its run in `run_id`.";
 
-/// Commands on runs of chains.
+/// Commands on runs of workflows and chains.
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) enum RunCommand {
     /// Show a run and its steps in dependency order
     #[command(after_long_help = EXAMPLES)]
-    Show(RunName),
+    Show(ShowOptions),
     /// Cancel a run's unfinished steps and start no further ones
     #[command(after_long_help = EXAMPLES)]
     Cancel(RunName),
-    /// Retry a finished run from its failed steps
+    /// Retry a finished run from its failed steps, or from a chosen step
     #[command(after_long_help = EXAMPLES)]
-    Retry(RunName),
+    Retry {
+        #[command(flatten)]
+        run: RunName,
+        /// Repeat this step of a workflow and those that follow it, even if they succeeded
+        #[arg(long, value_name = "STEP")]
+        from: Option<String>,
+    },
+}
+
+/// Selects a run, or the items of one of its matrices.
+#[derive(Debug, Args)]
+pub(super) struct ShowOptions {
+    #[command(flatten)]
+    run: RunName,
+    /// List the items of this step's matrix
+    #[arg(long, value_name = "STEP")]
+    step: Option<String>,
+    /// Only items with this status
+    #[arg(long, value_enum, requires = "step")]
+    status: Option<Status>,
+    /// Maximum number of items, up to 1000 (default 100)
+    #[arg(long, requires = "step", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: Option<u32>,
+    /// Continue from the cursor of the previous page
+    #[arg(long, requires = "step")]
+    cursor: Option<String>,
+}
+
+impl ShowOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let id = self.run.id.to_string();
+        let Some(step) = &self.step else {
+            let response = client.execute(&Request::get(["api", "runs", &id])).await?;
+            return screen.response(&response, sheet);
+        };
+        let request = Request::get(["api", "runs", &id, "steps", step, "items"])
+            .query("status", self.status.as_ref().map(value_name))
+            .query("limit", self.limit)
+            .query("cursor", self.cursor.as_ref());
+        screen.list(&client.execute(&request).await?, items)
+    }
 }
 
 /// Selects a run.
@@ -48,11 +95,16 @@ impl RunName {
     async fn send_action(
         &self,
         action: &str,
+        from: Option<&str>,
         outcome: &str,
         client: &Client,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
         let request = Request::post(["api", "runs", &self.id.to_string(), action]).with_fresh_key()?;
+        let request = match from {
+            Some(step) => request.json(&json!({ "from": step }))?,
+            None => request,
+        };
         let response = client.execute(&request).await?;
         screen.confirmation(&response, &format!("run {} {outcome}", self.id))
     }
@@ -61,12 +113,11 @@ impl RunName {
 impl RunCommand {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Show(run) => {
-                let response = client.execute(&Request::get(["api", "runs", &run.id.to_string()])).await?;
-                screen.response(&response, sheet)
+            Self::Show(options) => options.run(client, screen).await,
+            Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
+            Self::Retry { run, from } => {
+                run.send_action("retry", from.as_deref(), "is being retried", client, screen).await
             }
-            Self::Cancel(run) => run.send_action("cancel", "is being cancelled", client, screen).await,
-            Self::Retry(run) => run.send_action("retry", "is being retried", client, screen).await,
         }
     }
 }
@@ -78,7 +129,70 @@ fn sheet(run: &Run, zone: Zone) -> String {
     sheet.line("status", run.status.as_str());
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));
-    format!("{sheet}\n{}", steps(&run.steps, zone))
+    let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
+    let mut text = sheet.to_string();
+    if !of_workflow.is_empty() {
+        text = format!("{text}\n{}", workflow_steps(of_workflow, zone));
+    }
+    if !of_chain.is_empty() {
+        text = format!("{text}\n{}", steps(of_chain, zone));
+    }
+    text
+}
+
+fn workflow_steps(steps: &[Step], zone: Zone) -> String {
+    let finished = format!("FINISHED ({})", zone.name());
+    let mut table = Table::new(["STEP", "NEEDS", "STATUS", &finished, "EXECUTION", "DETAIL"]).narrowing(&[
+        Narrow::Below("DETAIL"),
+        Narrow::Below("EXECUTION"),
+        Narrow::NoYear("FINISHED"),
+        Narrow::Cut("NEEDS"),
+    ]);
+    for step in steps {
+        let detail = step.error.clone().or_else(|| step.reason.clone());
+        table.row([
+            or_empty(&step.name),
+            if step.needs.is_empty() { "-".into() } else { step.needs.join(", ") },
+            step.status.as_ref().map_or_else(|| "not reached".into(), ToString::to_string),
+            short_time(&step.finished_at, zone),
+            or_dash(&step.execution_id),
+            shortened(&detail.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default()),
+        ]);
+    }
+    table.to_string()
+}
+
+fn item_counts(matrix: &MatrixProgress) -> String {
+    let mut counts: Vec<String> =
+        matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
+    if matrix.not_started > 0 {
+        counts.push(format!("{} not started", matrix.not_started));
+    }
+    if counts.is_empty() { "no items".into() } else { format!("items: {}", counts.join(", ")) }
+}
+
+fn items(items: &[MatrixItem], zone: Zone) -> String {
+    if items.is_empty() {
+        return "no items\n".into();
+    }
+    let finished = format!("FINISHED ({})", zone.name());
+    let mut table = Table::new([">ITEM", "MATRIX", "STATUS", &finished, "EXECUTION", "ERROR"]).narrowing(&[
+        Narrow::Below("ERROR"),
+        Narrow::Below("EXECUTION"),
+        Narrow::NoYear("FINISHED"),
+        Narrow::Cut("MATRIX"),
+    ]);
+    for item in items {
+        table.row([
+            item.index.to_string(),
+            item.matrix.as_deref().map(|item| item_label(item.get())).unwrap_or_default(),
+            item.status.to_string(),
+            short_time(&item.finished_at, zone),
+            item.execution_id.clone(),
+            shortened(&or_empty(&item.error)),
+        ]);
+    }
+    table.to_string()
 }
 
 fn steps(steps: &[Step], zone: Zone) -> String {
@@ -112,7 +226,6 @@ fn steps(steps: &[Step], zone: Zone) -> String {
 #[cfg(test)]
 mod tests {
     use chrono_tz::Tz;
-    use serde_json::json;
 
     use super::super::fixtures::read;
     use super::*;

@@ -18,7 +18,10 @@ use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::WorkflowEvent;
 use serde::{Deserialize, Serialize};
+
+use super::workflow::WorkflowRow;
 
 /// Number of most recent attempts that a row keeps.
 pub const ATTEMPTS_KEPT: usize = 100;
@@ -77,6 +80,12 @@ pub struct ExecutionRow {
     /// Its parameters, or its place in a workflow.
     #[serde(with = "Since::<19>")]
     pub binding: Option<Arc<Binding>>,
+    /// Who caused it, if it is a workflow or has parameters.
+    #[serde(with = "Since::<19>")]
+    pub requested_by: Option<Arc<str>>,
+    /// Its rounds, if it has started as a workflow.
+    #[serde(with = "Since::<19>")]
+    pub workflow: Option<Box<WorkflowRow>>,
 }
 
 /// One attempt.
@@ -263,7 +272,18 @@ impl ExecutionRow {
         let in_time = self
             .fired_at
             .filter(|_| !matches!(self.occurrence, Occurrence::Backfill { .. } | Occurrence::Step { .. }));
-        in_time.map(|fired| fired.since(self.scheduled_at).0)
+        // A step of a chain has its run's scheduled time, but is due only when it is fired.
+        let is_chain_step = matches!(self.occurrence, Occurrence::After { .. });
+        in_time.map(|fired| if is_chain_step { 0 } else { fired.since(self.scheduled_at).0 })
+    }
+
+    /// Why it was skipped, if it was.
+    #[must_use]
+    pub fn skip_reason(&self) -> Option<&escapement_domain::event::SkipReason> {
+        match &self.reason {
+            Some(Reason::Skipped(reason)) => Some(reason),
+            _ => None,
+        }
     }
 
     /// Returns the correlation id, or the execution id if there is none.
@@ -311,7 +331,7 @@ impl ExecutionRow {
                 row.fired_at = Some(header.at);
                 row.clock_ahead_ms = header.ahead_ms;
                 row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
-                row.binding = binding.clone();
+                row.bind(binding.as_ref(), header);
                 Some(row)
             }
             Event::TaskSkipped {
@@ -328,7 +348,7 @@ impl ExecutionRow {
                 row.status = Status::Skipped;
                 row.finished_at = Some(header.at);
                 row.reason = Some(Reason::Skipped(reason.clone()));
-                row.binding = binding.clone();
+                row.bind(binding.as_ref(), header);
                 Some(row)
             }
             Event::TaskReopened {
@@ -383,6 +403,24 @@ impl ExecutionRow {
             log_index: header.log_index,
             correlation_id: header.correlation_id.clone(),
             binding: None,
+            requested_by: None,
+            workflow: None,
+        }
+    }
+
+    /// Only rows with a binding record their requester, so that all others stay readable by older releases.
+    fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
+        self.binding = binding.cloned();
+        let is_recorded = binding.is_some() && !self.id.is_step() && !header.actor.is_empty();
+        self.requested_by = is_recorded.then(|| header.actor.clone());
+    }
+
+    /// Applies an event of the workflow whose run this is.
+    pub(super) fn evolve_workflow(&mut self, event: &WorkflowEvent) {
+        if !self.id.is_step() {
+            let attempts = self.attempt;
+            let workflow = self.workflow.get_or_insert_with(|| Box::new(WorkflowRow::new(attempts, None)));
+            workflow.evolve(event, attempts);
         }
     }
 
@@ -392,8 +430,12 @@ impl ExecutionRow {
         let sequence = record.header.sequence;
         match &record.event {
             Event::TaskStarted { attempt, holder, .. } => {
+                if matches!(holder, Holder::Cluster { .. }) && self.workflow.is_none() {
+                    self.workflow = Some(Box::new(WorkflowRow::new(*attempt, self.requested_by.clone())));
+                }
                 self.start(*attempt, AttemptWorker::of(holder), sequence, at);
             }
+            Event::Workflow(event, _) => self.evolve_workflow(event),
             Event::TaskProgress { percent, message, .. } => {
                 let known = self.progress.take();
                 let percent = percent.or(known.as_ref().map(|known| known.percent)).unwrap_or(0);
@@ -417,7 +459,9 @@ impl ExecutionRow {
             }
             Event::TaskCancelRequested { cause, .. } => self.reason = Some(Reason::Cancelled(*cause)),
             Event::TaskReopened { task_version, attempts, binding, .. } => {
-                self.binding = binding.clone();
+                self.bind(binding.as_ref(), &record.header);
+                // Unless it was resumed, it starts again with the task's current definition.
+                self.workflow.take_if(|workflow| !std::mem::take(&mut workflow.is_resuming));
                 self.reopen(*task_version, *attempts, at);
             }
             _ => self.finish(&record.event, at),

@@ -90,7 +90,7 @@ pub(super) fn each_of_tasks(
     visit: &mut dyn FnMut(TaskId, Timestamp, &ExecutionMetrics),
 ) -> Result<(), Failure> {
     // Read memory first: a row flushed meanwhile is then in the storage, and is visited once.
-    let of_tasks = |row: &ExecutionRow| tasks.contains(&row.task);
+    let of_tasks = |row: &ExecutionRow| tasks.contains(&row.task) && !row.id.is_step();
     let in_memory = models.read().executions.newest(tenant, range.clone(), of_tasks, usize::MAX);
     let known: BTreeSet<ExecutionId> = in_memory.iter().map(|row| row.id).collect();
     in_memory.iter().for_each(|row| visit(row.task, row.scheduled_at, &ExecutionMetrics::whole(row)));
@@ -125,7 +125,7 @@ pub(super) fn failures(
     range: Range<ExecutionId>,
     limit: usize,
 ) -> Result<Vec<(ExecutionId, TaskId)>, Failure> {
-    let has_failed = |row: &ExecutionRow| row.status.is_failure();
+    let has_failed = |row: &ExecutionRow| row.status.is_failure() && !row.id.is_step();
     let in_memory = models.read().executions.newest(tenant, range.clone(), has_failed, limit);
     let mut found: BTreeMap<ExecutionId, TaskId> =
         in_memory.into_iter().map(|row| (row.id, row.task)).collect();

@@ -17,6 +17,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
@@ -40,6 +41,8 @@ pub(super) struct Executions {
     deferred: BTreeMap<TenantId, VecDeque<Deferred>>,
     /// The tick of the last flush.
     tick: u64,
+    /// The resumption of a run whose row was removed. The next record creates the row again.
+    resumed: Option<WorkflowEvent>,
 }
 
 /// An execution whose first write was deferred.
@@ -113,7 +116,7 @@ impl Executions {
         }
     }
 
-    /// Applies a record to its execution.
+    /// Applies a record to its execution. Steps yield no transition, because statistics count whole runs.
     pub(super) fn fold(
         &mut self,
         record: &Record,
@@ -130,7 +133,12 @@ impl Executions {
             let scheduled_at = row.scheduled_at;
             let after = ExecutionMetrics::of(&row);
             self.begin(row, record.header.sequence);
-            return Ok(Some(Transition { scheduled_at, before: None, after }));
+            return Ok((!execution.is_step()).then_some(Transition { scheduled_at, before: None, after }));
+        }
+        if let Some((row, resumed)) = created.as_mut().zip(self.resumed.take())
+            && resumed.execution() == execution
+        {
+            row.evolve_workflow(&resumed);
         }
         let mut slot = match self.open.entry(key) {
             Slot::Occupied(occupied) => occupied,
@@ -139,7 +147,14 @@ impl Executions {
                 None => {
                     let stored = load(storage, key)?;
                     let status = stored.as_ref().map(|row| row.status);
-                    let Some(row) = stored.or(created) else { return Ok(None) };
+                    let Some(row) = stored.or(created) else {
+                        if let Event::Workflow(event @ WorkflowEvent::WorkflowResumed { .. }, _) =
+                            &record.event
+                        {
+                            self.resumed = Some(event.clone());
+                        }
+                        return Ok(None);
+                    };
                     Entry { row: Arc::new(row), stored: status, indexed: true, is_deferred: false }
                 }
             }),
@@ -157,7 +172,7 @@ impl Executions {
         if after.status.is_final() {
             self.ended.insert(key, slot.remove());
         }
-        Ok(Some(Transition { scheduled_at, before, after }))
+        Ok((!execution.is_step()).then_some(Transition { scheduled_at, before, after }))
     }
 
     /// Forgets the executions of a tenant.
@@ -308,13 +323,15 @@ pub(super) fn is_indexed(status: Status) -> bool {
     status != Status::Succeeded
 }
 
-/// Returns the index keys of an execution with this status: by task, and by status alone.
+/// Returns the index keys of an execution with this status: by task, and by status alone. Steps have none,
+/// because a workflow has one history.
 fn index_keys(row: &ExecutionRow, status: Status) -> impl Iterator<Item = (Tree, Vec<u8>)> {
     let of_task = (Tree::TaskExecutions, keys::task_status(row.tenant, row.task, status));
     let of_tenant = is_indexed(status).then(|| (Tree::ExecutionStatuses, keys::status(row.tenant, status)));
     let id = row.id;
     std::iter::once(of_task)
         .chain(of_tenant)
+        .filter(move |_| !id.is_step())
         .map(move |(tree, prefix)| (tree, keys::with_execution(prefix, id)))
 }
 

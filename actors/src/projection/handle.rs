@@ -1,6 +1,6 @@
 //! The handle to the read models, shared by all threads of the node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -411,10 +411,21 @@ impl Projections {
             from.clone_from(last);
             from.push(0);
             let mut batch = Vec::new();
+            let is_expired = |row: &ExecutionRow| {
+                let ended = row.finished_at.is_some_and(|finished| finished < cutoff) && !held(row.task);
+                ended && row.status.is_final() && memory.executions.get(tenant, row.id).is_none()
+            };
+            let mut expired_runs = BTreeMap::new();
             for (_, bytes) in pairs {
                 let row = decode(&bytes)?;
-                let ended = row.finished_at.is_some_and(|finished| finished < cutoff) && !held(row.task);
-                if ended && row.status.is_final() && memory.executions.get(tenant, row.id).is_none() {
+                let run = row.run();
+                if row.id.is_step() && !expired_runs.contains_key(&run) {
+                    let is_gone = memory.executions.get(tenant, run).is_none()
+                        && load(&*core.storage, (tenant, run))?.is_none_or(|run| is_expired(&run));
+                    expired_runs.insert(run, is_gone);
+                }
+                // A step stays as long as its run, whose retry needs it.
+                if is_expired(&row) && (!row.id.is_step() || expired_runs.get(&run) == Some(&true)) {
                     remove_row(&row, &mut batch);
                     removed += 1;
                 }

@@ -22,13 +22,15 @@ use crate::ports::{Storage, Tree};
 const SCANNED_MAX: usize = 20_000;
 /// Entries per storage scan.
 const SCAN_BATCH: usize = 256;
+/// Bytes of a UUID after the byte whose upper half is its version.
+const ID_BYTES_AFTER_VERSION: usize = 9;
 
 /// A filter for executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExecutionQuery {
     /// Only those of this task.
     pub task: Option<TaskId>,
-    /// Only those of this run of a chain.
+    /// Only those of this run. The steps of a workflow are listed only with this filter.
     pub run: Option<ExecutionId>,
     /// Only those with this status.
     pub status: Option<Status>,
@@ -60,7 +62,7 @@ impl ExecutionQuery {
 
     fn matches(&self, row: &ExecutionRow) -> bool {
         self.task.is_none_or(|task| task == row.task)
-            && self.run.is_none_or(|run| run == row.run())
+            && self.run.map_or(!row.id.is_step(), |run| run == row.run())
             && self.status.is_none_or(|status| status == row.status)
     }
 
@@ -107,16 +109,23 @@ impl Candidates {
 
     /// Buffers the next entry, if there is one.
     fn fill(&mut self, storage: &dyn Storage) -> Result<(), Failure> {
-        if self.is_read || !self.pairs.is_empty() {
-            return Ok(());
+        let skips_steps = self.tree == Tree::Executions;
+        while !self.is_read && self.pairs.is_empty() {
+            let pairs = storage.scan(self.tree, &self.low, &self.high, SCAN_BATCH, true)?;
+            self.is_read = pairs.len() < SCAN_BATCH;
+            if let Some((oldest, _)) = pairs.last() {
+                self.high.clone_from(oldest);
+                if skips_steps && keys::last_execution(oldest).is_some_and(ExecutionId::is_step) {
+                    // The steps with one scheduled time are adjacent, so a large matrix is passed in one jump.
+                    self.high.truncate(self.high.len() - ID_BYTES_AFTER_VERSION);
+                    self.high.last_mut().into_iter().for_each(|version| *version &= 0xf0);
+                    self.is_read |= self.high <= self.low;
+                }
+            }
+            let named = |(key, value): (Vec<u8>, _)| Some((keys::last_execution(&key)?, value));
+            let pairs = pairs.into_iter().filter_map(named);
+            self.pairs.extend(pairs.filter(|(id, _)| !(skips_steps && id.is_step())));
         }
-        let pairs = storage.scan(self.tree, &self.low, &self.high, SCAN_BATCH, true)?;
-        self.is_read = pairs.len() < SCAN_BATCH;
-        if let Some((oldest, _)) = pairs.last() {
-            self.high.clone_from(oldest);
-        }
-        let named = |(key, value): (Vec<u8>, _)| Some((keys::last_execution(&key)?, value));
-        self.pairs.extend(pairs.into_iter().filter_map(named));
         Ok(())
     }
 }

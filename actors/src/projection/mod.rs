@@ -35,6 +35,7 @@ mod scrub;
 mod statistics;
 mod streams;
 mod summaries;
+mod workflow;
 mod writing;
 
 #[cfg(test)]
@@ -63,6 +64,7 @@ pub use scrub::{ScrubCursor, ScrubStep};
 pub use statistics::Statistics;
 pub use streams::StreamPage;
 pub use summaries::affects_range;
+pub use workflow::{StepRounds, WorkflowRow};
 
 pub use crate::released::in_projection::*;
 

@@ -156,7 +156,7 @@ impl Models {
             self.quarters.fold(tenant, &moved, storage)?;
         }
         match &record.event {
-            Event::TaskScheduled { occurrence, scheduled_at, .. } => {
+            Event::TaskScheduled { execution, occurrence, scheduled_at, .. } if !execution.is_step() => {
                 statistics.fired();
                 if matches!(occurrence, Occurrence::Scheduled(_)) {
                     let at = record.header.at;

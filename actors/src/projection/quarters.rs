@@ -70,6 +70,9 @@ impl Quarters {
     }
 
     fn add(&mut self, row: &ExecutionRow) {
+        if row.id.is_step() {
+            return;
+        }
         let key = (row.tenant, number(row.scheduled_at));
         self.changed.entry(key).or_default().add(&ExecutionMetrics::whole(row));
         self.dirty.insert(key);

@@ -20,6 +20,7 @@ use super::placement::placement_data;
 use super::run::run_data;
 use super::security::security_data;
 use super::tenant::tenant_data;
+use super::workflow::{with_binding, workflow_data};
 
 /// Renders an event's data.
 pub(crate) fn event_data(event: &Event) -> Value {
@@ -31,7 +32,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         | Event::TaskResumed { .. }
         | Event::TaskDeleted { .. } => definition_data(event),
         Event::TaskScheduled { .. } | Event::TaskSkipped { .. } | Event::TaskMissed { .. } => {
-            occurrence_data(event)
+            with_binding(occurrence_data(event), event)
         }
         Event::TaskSuppressed { .. }
         | Event::TaskOccurrenceChanged { .. }
@@ -62,12 +63,14 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::CalendarDeleted { name } => json!({ "calendar": name }),
         Event::Placement(event) => placement_data(event),
         Event::Chain(event) => run_data(event),
+        Event::Workflow(event, _) => workflow_data(event),
         Event::ZoneDataAdopted(version) => json!({ "version": version }),
         Event::FormatAdopted(version, _) => json!({ "version": version }),
         Event::Corrected(what) => correcting_data(what),
         Event::Security(event) => security_data(event),
         Event::Notification(event) => notification_data(event),
         Event::LegalHold(event) => legal_hold_data(event),
+        Event::Hook(event, _) => super::hook::hook_data(event),
         Event::Alert(event) => alert_data(event),
         Event::Tenant(event) => tenant_data(event),
         Event::Deadline(event) => deadline_data(event),
@@ -88,7 +91,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         | Event::BulkCommitted { .. }
         | Event::BulkContinued { .. }
         | Event::BulkEnded { .. } => bulk_data(event),
-        _ => execution_data(event),
+        _ => with_binding(execution_data(event), event),
     }
 }
 
@@ -157,7 +160,7 @@ fn occurrence_data(event: &Event) -> Value {
             "scheduled_at": scheduled_at.to_string(),
             "task_version": task_version,
             "next_fire_at": instant(*next),
-            "waits_for_an_earlier_one": held,
+            "waits_for_an_earlier_one": *held && !execution.is_step(),
         }),
         Event::TaskSkipped {
             task, execution, occurrence, scheduled_at, task_version, next, reason, ..
@@ -319,6 +322,7 @@ fn started_data(attempt: u32, holder: &Holder) -> Value {
         Holder::Outside { worker, lease } => {
             json!({ "attempt": attempt, "worker": &**worker, "lease": lease.to_string() })
         }
+        Holder::Cluster { .. } => json!({ "attempt": attempt, "worker": "cluster" }),
     }
 }
 
@@ -390,6 +394,7 @@ fn trigger(occurrence: Occurrence) -> &'static str {
         Occurrence::Scheduled(_) | Occurrence::Moved(_) => "schedule",
         Occurrence::Manual(_) => "manual",
         Occurrence::Monitor { .. } => "monitor",
+        Occurrence::Step { .. } => "step",
         Occurrence::Backfill { .. } => "backfill",
         Occurrence::Event(_) => "event",
         Occurrence::After { .. } | Occurrence::Joined { .. } => "after",
@@ -407,6 +412,9 @@ fn made_by(occurrence: Occurrence) -> Value {
         }
         Occurrence::Event(event) => json!({ "event_id": event.to_string() }),
         Occurrence::After { run, round } => json!({ "run_id": run.to_string(), "round": round }),
+        Occurrence::Step { run, round, step, item, .. } => {
+            json!({ "run_id": run.to_string(), "round": round, "position": step, "item": item })
+        }
         Occurrence::Joined { end } => json!({ "last_end_seq": end }),
         Occurrence::Monitor { sequence, .. } => json!({ "seq": sequence }),
     }
@@ -420,6 +428,8 @@ fn cancel_cause(cause: CancelCause) -> &'static str {
         CancelCause::OutOfTime => "execution_timeout",
         CancelCause::OwnerDisabled { .. } => "owner_disabled",
         CancelCause::MonitorReset { .. } => "monitor_reset",
+        CancelCause::RunTimedOut { .. } => "run_timed_out",
+        CancelCause::StepCancelled { .. } => "step_cancelled",
     }
 }
 

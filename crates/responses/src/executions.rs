@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::execution::state::Status as DomainStatus;
+use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
 use escapement_formats::string_enum;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
 use escapement_service::read_models::{AttemptRow, ExecutionRow, OutputLine};
@@ -29,6 +29,22 @@ pub struct Execution {
     /// The run that the execution belongs to: its own id, unless it follows other executions in their run.
     #[schema(format = "uuid")]
     pub run_id: String,
+    /// Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub is_workflow: bool,
+    /// The name of its step, if it is a step of a workflow.
+    #[schema(required = true)]
+    pub step: Option<String>,
+    /// The attempt of its workflow's run to which the step belongs, from 1.
+    #[schema(required = true)]
+    pub round: Option<u32>,
+    /// Its item of the step's matrix, with one value of each axis.
+    #[schema(required = true, value_type = Option<Object>)]
+    pub matrix: Option<Box<RawValue>>,
+    /// The values of its task's parameters. Those of a step are in the execution of its run.
+    #[schema(required = true, value_type = Option<Object>)]
+    pub parameters: Option<Box<RawValue>>,
     /// The version of the definition that it runs.
     pub task_version: u32,
     /// The tenant.
@@ -155,6 +171,8 @@ string_enum! {
         Backfill = "backfill",
         /// A ping of a monitor, or a missed one.
         Monitor = "monitor",
+        /// The run of its workflow.
+        Step = "step",
     }
 }
 
@@ -324,6 +342,17 @@ impl Execution {
             task_id: row.task.to_string(),
             task_name,
             run_id: row.run().to_string(),
+            is_workflow: row.workflow.is_some() || open.as_ref().is_some_and(|open| open.is_workflow),
+            step: row.step_name().map(str::to_owned),
+            round: match row.occurrence {
+                Occurrence::Step { round, .. } => Some(round),
+                _ => None,
+            },
+            matrix: row.matrix_text().and_then(escapement_formats::json::raw),
+            parameters: row
+                .binding
+                .as_ref()
+                .and_then(|binding| escapement_formats::json::raw(binding.parameters.as_ref()?.text()?)),
             task_version: row.task_version,
             tenant: tenant.to_owned(),
             trigger: OpenEnum::parse(row.trigger()),

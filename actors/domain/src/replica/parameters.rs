@@ -12,6 +12,7 @@ use crate::task::state::Task;
 
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
+    /// A workflow always gets values, by which the read models know to record who started it.
     pub(super) fn bind_parameters(&self, task: &Task, event: &mut Event) {
         let (cause, scheduled_at, binding) = match event {
             // A step uses the values of its run, and a resumed run keeps its own.

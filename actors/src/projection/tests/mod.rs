@@ -11,6 +11,7 @@ mod output;
 mod pruning;
 mod replaying;
 mod tampering;
+mod workflows;
 mod world;
 
 use std::sync::Arc;

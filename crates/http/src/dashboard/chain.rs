@@ -60,6 +60,9 @@ impl ChainStep {
 impl Chain {
     /// Lays out the chain of an execution; `None` if it is not part of one.
     pub(super) async fn of(visitor: &Visitor, row: &ExecutionRow) -> Result<Option<Self>, PageError> {
+        if row.id.is_step() {
+            return Ok(None);
+        }
         let service = &visitor.call.service;
         let run = match service.workflow_service().run_of_chain(&visitor.caller, row.run()).await {
             // The execution that started the run has been pruned.
@@ -70,40 +73,14 @@ impl Chain {
     }
 
     fn draw(run: &RunView, here: ExecutionId, now: Timestamp) -> Self {
-        let drawn = &run.steps[..run.steps.len().min(DRAWN_MAX)];
-        let mut positions: BTreeMap<TaskId, (usize, usize)> = BTreeMap::new();
-        let mut columns: Vec<usize> = Vec::new();
-        for step in drawn {
-            let before = step.after.iter().filter_map(|task| positions.get(task));
-            let column = before.map(|(column, _)| column + 1).max().unwrap_or(0);
-            columns.resize(columns.len().max(column + 1), 0);
-            positions.insert(step.task, (column, columns[column]));
-            columns[column] += 1;
-        }
-        let rows = columns.iter().copied().max().unwrap_or(0);
-        // Shorter columns are centred vertically.
-        let corner = |task: &TaskId| {
-            let (column, row) = positions.get(task)?;
-            Some((1 + column * COLUMN, 1 + (2 * row + rows - columns[*column]) * ROW / 2))
-        };
         let name = |step: &StepView| step.name.clone().unwrap_or_else(|| "A deleted task".into());
-        let names: BTreeMap<TaskId, String> = drawn.iter().map(|step| (step.task, name(step))).collect();
-        let mut steps = Vec::new();
-        let mut wires = Vec::new();
-        for step in drawn {
-            let (x, y) = corner(&step.task).unwrap_or_default();
-            for (from_x, from_y) in step.after.iter().filter_map(&corner) {
-                let begin = from_x + WIDTH;
-                let from = from_y + HEIGHT / 2;
-                let to = y + HEIGHT / 2;
-                let middle = usize::midpoint(begin, x);
-                let path = format!("M{begin} {from}C{middle} {from} {middle} {to} {x} {to}");
-                wires.push((path, step.row.is_some()));
-            }
+        let positions: BTreeMap<TaskId, usize> = run.steps.iter().map(|step| step.task).zip(0..).collect();
+        let node = |step: &StepView| {
             let (icon, status_text) = step_status(run, step, now);
-            let after: Vec<&str> =
-                step.after.iter().filter_map(|task| names.get(task)).map(String::as_str).collect();
-            steps.push(ChainStep {
+            let before: Vec<usize> =
+                step.after.iter().filter_map(|task| positions.get(task).copied()).collect();
+            let after: Vec<String> = before.iter().map(|position| name(&run.steps[*position])).collect();
+            let node = ChainStep {
                 page: match &step.row {
                     Some(row) => format!("/executions/{}", row.id),
                     None => format!("/tasks/{}", step.task),
@@ -114,18 +91,59 @@ impl Chain {
                 after: after.join(" and "),
                 is_here: step.row.as_ref().is_some_and(|row| row.id == here),
                 is_reached: step.row.is_some(),
-                x,
-                y,
-            });
+                x: 0,
+                y: 0,
+            };
+            (node, before)
+        };
+        Self::lay_out(run.id, run.status.name(), run.steps.iter().map(node).collect())
+    }
+
+    /// Places steps that are in dependency order. Each comes with the positions of those that it waits for.
+    pub(super) fn lay_out(
+        run: ExecutionId,
+        state: &'static str,
+        mut nodes: Vec<(ChainStep, Vec<usize>)>,
+    ) -> Self {
+        let left_out = nodes.len().saturating_sub(DRAWN_MAX);
+        nodes.truncate(DRAWN_MAX);
+        let mut cells: Vec<(usize, usize)> = Vec::new();
+        let mut columns: Vec<usize> = Vec::new();
+        for (_, before) in &nodes {
+            let before = before.iter().filter_map(|position| cells.get(*position));
+            let column = before.map(|(column, _)| column + 1).max().unwrap_or(0);
+            columns.resize(columns.len().max(column + 1), 0);
+            cells.push((column, columns[column]));
+            columns[column] += 1;
+        }
+        let rows = columns.iter().copied().max().unwrap_or(0);
+        // Shorter columns are centred vertically.
+        let corner = |position: usize| {
+            let (column, row) = cells.get(position)?;
+            Some((1 + column * COLUMN, 1 + (2 * row + rows - columns[*column]) * ROW / 2))
+        };
+        let mut steps = Vec::new();
+        let mut wires = Vec::new();
+        for (position, (step, before)) in nodes.into_iter().enumerate() {
+            let (x, y) = corner(position).unwrap_or_default();
+            for (from_x, from_y) in before.into_iter().filter_map(corner) {
+                let begin = from_x + WIDTH;
+                let from = from_y + HEIGHT / 2;
+                let to = y + HEIGHT / 2;
+                let middle = usize::midpoint(begin, x);
+                let path = format!("M{begin} {from}C{middle} {from} {middle} {to} {x} {to}");
+                wires.push((path, step.is_reached));
+            }
+            steps.push(ChainStep { x, y, ..step });
         }
         Self {
-            run: run.id,
-            state: run.status.name(),
+            run,
+            state,
             width: columns.len().saturating_sub(1) * COLUMN + WIDTH + 2,
             height: rows.saturating_sub(1) * ROW + HEIGHT + 2,
             steps,
             wires,
-            left_out: run.steps.len() - drawn.len(),
+            left_out,
         }
     }
 }

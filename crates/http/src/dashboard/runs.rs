@@ -1,6 +1,7 @@
 //! The page of one execution: its output and its history.
 
 use askama::Template;
+use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_service::executions::service::LogQuery;
 use escapement_service::read_models::{AttemptRow, ExecutionQuery, ExecutionRow};
@@ -12,6 +13,7 @@ use super::formatting::{DisplayTime, StatusIcon, format_duration};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::now::why;
 use super::output::Line;
+use super::run_steps::{ItemFilter, RunSteps, step_heading};
 use super::zone::Zone;
 
 /// Lines that a page shows.
@@ -36,15 +38,27 @@ struct ExecutionPage {
     lines: Vec<Line>,
     has_more: bool,
     history: Vec<(DisplayTime, String, String)>,
+    /// The values of its parameters as indented JSON.
+    parameters: Option<String>,
     result: String,
     chain: Option<Chain>,
+    /// The steps of its workflow.
+    run_steps: Option<RunSteps>,
+    /// Its name in its workflow, if it is a step.
+    step: Option<String>,
+    /// What the buttons call it.
+    noun: &'static str,
+    has_tests: bool,
     may_cancel: bool,
     may_retry: bool,
+    /// Whether it was skipped by its condition, which only a forced retry overrides.
+    needs_force: bool,
 }
 
 pub(super) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let requested = parameters.number("attempt", 1..=u64::from(u32::MAX));
+    let items = ItemFilter::read(&mut parameters);
     parameters.finish()?;
     let service = &visitor.call.service;
     let caller = &visitor.caller;
@@ -58,12 +72,19 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let is_monitor = service.monitor_service().is_monitor(caller, row.task);
     // A monitor's result is the ping's body, which is also its output.
     let repeats_output = is_monitor && !output.items.is_empty() && output.next.is_none();
-    let result = row.result_text().filter(|_| !repeats_output).map(|text| {
-        serde_json::from_str::<serde_json::Value>(text)
-            .map_or_else(|_| text.to_owned(), |value| format!("{value:#}"))
-    });
+    let result = row.result_text().filter(|_| !repeats_output).map(indented);
     let is_open = !row.status.is_final();
+    let run_steps = RunSteps::of(&visitor, &row, &items, may_operate).await?;
+    let step = step_heading(&row);
+    let may_retry_step = step.is_none() || run_steps.as_ref().is_some_and(|run| run.may_retry);
     let page = ExecutionPage {
+        noun: match (&step, &run_steps) {
+            (Some(_), _) => "step",
+            (None, Some(_)) => "run",
+            (None, None) => "execution",
+        },
+        run_steps,
+        step,
         frame: Frame::new("Tasks", name.clone(), &visitor),
         id: row.id.to_string(),
         task: row.task.to_string(),
@@ -75,12 +96,29 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         lines: output.items.iter().map(|line| Line::of(line, visitor.zone)).collect(),
         has_more: output.next.is_some(),
         history: history(&row, visitor.zone),
+        parameters: row
+            .binding
+            .as_ref()
+            .and_then(|binding| binding.parameters.as_ref()?.text())
+            .filter(|text| *text != "{}")
+            .map(indented),
         result: result.unwrap_or_default(),
         chain: Chain::of(&visitor, &row).await?,
+        has_tests: service.test_result_service().may_have_results(caller, &row),
         may_cancel: may_operate && is_open,
-        may_retry: may_operate && !is_open && row.status != Status::Succeeded && !is_monitor,
+        may_retry: may_operate
+            && !is_open
+            && row.status != Status::Succeeded
+            && !is_monitor
+            && may_retry_step,
+        needs_force: row.skip_reason().is_some_and(SkipReason::is_condition),
     };
     Ok(visitor.show(&page))
+}
+
+fn indented(json: &str) -> String {
+    serde_json::from_str::<serde_json::Value>(json)
+        .map_or_else(|_| json.to_owned(), |value| format!("{value:#}"))
 }
 
 /// The text that follows an execution's status word. It begins with its own space or punctuation.
@@ -115,7 +153,8 @@ fn state(visitor: &Visitor, row: &ExecutionRow) -> String {
 fn history(row: &ExecutionRow, zone: Zone) -> Vec<(DisplayTime, String, String)> {
     let fired = row.fired_at.map(|at| {
         let late = format_duration(at.since(row.scheduled_at));
-        (zone.clock(at), "Fired".to_owned(), format!(" {late} after it was due"))
+        let due = if row.follows() { "its run" } else { "it" };
+        (zone.clock(at), "Fired".to_owned(), format!(" {late} after {due} was due"))
     });
     let begun = |attempt: &AttemptRow| {
         let heading = format!("Attempt {}", attempt.number);
@@ -181,6 +220,11 @@ pub(super) async fn cancel(visitor: Visitor) -> Page {
 
 pub(super) async fn retry(visitor: Visitor) -> Page {
     let id = visitor.call.execution()?;
-    visitor.call.service.execution_service().retry_execution(&visitor.caller, id).await?;
-    Ok(see_other(&format!("/executions/{id}")))
+    let mut parameters = visitor.call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
+    // For a step, this is its run.
+    let row =
+        visitor.call.service.execution_service().retry_execution_with(&visitor.caller, id, is_forced).await?;
+    Ok(see_other(&format!("/executions/{}", row.id)))
 }

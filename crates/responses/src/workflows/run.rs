@@ -1,14 +1,15 @@
-//! A run of a chain with its steps.
+//! A run of a workflow or chain with its steps.
 
 use escapement_formats::string_enum;
 use escapement_service::workflows::runs::{self, RunView, StepView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::steps::MatrixProgress;
 use crate::OpenEnum;
 use crate::executions::Status;
 
-/// A run of a chain: a root execution and all executions that follow from it.
+/// A run of a workflow or chain: a root execution and all executions that follow from it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Run {
     /// The run's id: the `run_id` of all its executions, and the id of the first.
@@ -28,23 +29,37 @@ pub struct Run {
     /// When its last execution ended; null while it runs.
     #[schema(required = true)]
     pub finished_at: Option<String>,
-    /// The run's tasks in dependency order, including those that were not reached.
+    /// The steps of its workflow, then the tasks of its chain, each in dependency order and including those
+    /// that were not reached.
     pub steps: Vec<Step>,
 }
 
-/// One task of a run.
+/// One step of a workflow, or one task of a chain.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Step {
+    /// The step's name; null for a task of a chain.
+    #[schema(required = true)]
+    pub name: Option<String>,
+    /// The names of the steps that it needs.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub needs: Vec<String>,
+    /// The items of its matrix; null if it has none, or until they are determined.
+    #[schema(required = true)]
+    pub matrix: Option<MatrixProgress>,
+    /// Why its last attempt failed.
+    #[schema(required = true)]
+    pub error: Option<String>,
     /// The task.
     #[schema(format = "uuid")]
     pub task_id: String,
-    /// The task's name; null if it was deleted.
+    /// The task's name, or `TASK/STEP` for a step of a workflow; null if the task was deleted.
     #[schema(required = true)]
     pub task_name: Option<String>,
-    /// Its last execution in the run; null if it was not reached.
+    /// Its last execution in the run; null if it was not reached, and for a matrix.
     #[schema(required = true, format = "uuid")]
     pub execution_id: Option<String>,
-    /// That execution's status; null if the task was not reached.
+    /// Its status; null if it was not reached.
     #[schema(required = true, value_type = Option<Status>)]
     pub status: Option<OpenEnum<Status>>,
     /// Why it was skipped, cancelled, lost or abandoned.
@@ -56,7 +71,7 @@ pub struct Step {
     /// The end time.
     #[schema(required = true)]
     pub finished_at: Option<String>,
-    /// The tasks that it waits for.
+    /// The tasks of the chain that it waits for.
     pub after: Vec<String>,
 }
 
@@ -95,6 +110,10 @@ impl From<StepView> for Step {
     fn from(step: StepView) -> Self {
         let row = step.row.as_deref();
         Self {
+            name: None,
+            needs: Vec::new(),
+            matrix: None,
+            error: row.and_then(|row| Some(row.error.as_ref()?.to_string())),
             task_id: step.task.to_string(),
             task_name: step.name,
             execution_id: row.map(|row| row.id.to_string()),

@@ -1,8 +1,13 @@
 //! Runs of task chains, and the published events that start tasks.
 
+pub mod approval_input;
+pub mod approvals;
+mod early_requesters;
 pub mod publication_input;
 pub(crate) mod publications;
 pub mod runs;
+pub mod step_retries;
+pub mod steps;
 
 crate::feature::feature_service! {
     /// Runs of task chains, and the published events that start tasks.

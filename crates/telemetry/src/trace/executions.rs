@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::machine::Machine;
+use escapement_domain::codec::Since;
 use escapement_domain::event::{AttemptEnded, Event};
-use escapement_domain::execution::state::{Execution, Occurrence};
+use escapement_domain::execution::state::{Execution, Holder, Occurrence, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::replica::Replica;
@@ -52,6 +53,8 @@ struct OpenExecution {
     /// The scheduled time for a scheduled occurrence, otherwise the time it was queued.
     began: Timestamp,
     attempt: Option<Attempt>,
+    /// Its name in its workflow, if it is a step.
+    step: Option<Arc<str>>,
 }
 
 /// A running attempt.
@@ -78,12 +81,18 @@ impl OpenExecution {
                 (Some(SpanId::of_command(command)), queued_at)
             }
             Occurrence::Backfill { backfill, .. } => (Some(SpanId::of_command(backfill)), queued_at),
-            Occurrence::After { run, .. } | Occurrence::Step { run, .. } => {
-                (Some(SpanId::of_execution(run, 0)), queued_at)
-            }
+            Occurrence::After { run, .. } => (Some(SpanId::of_execution(run, 0)), queued_at),
+            Occurrence::Step { run, round, .. } => (Some(SpanId::of_attempt(run, round)), queued_at),
             Occurrence::Joined { .. } | Occurrence::Monitor { .. } => (None, queued_at),
         };
-        Self { trace, span: SpanId::of_execution(execution, attempts), parent, began, attempt: None }
+        Self {
+            trace,
+            span: SpanId::of_execution(execution, attempts),
+            parent,
+            began,
+            attempt: None,
+            step: None,
+        }
     }
 
     fn of(execution: &Execution) -> Self {
@@ -100,7 +109,13 @@ impl OpenExecution {
             worker: grant.holder.to_string(),
             since: grant.since,
         });
-        Self { attempt, ..open }
+        let round = matches!(execution.stage, Stage::RunningSteps { .. }).then(|| Attempt {
+            number: execution.attempts,
+            worker: Holder::Cluster { since: Since }.to_string(),
+            since: execution.queued_at,
+        });
+        let step = execution.binding.as_ref().and_then(|binding| binding.step.clone());
+        Self { attempt: attempt.or(round), step, ..open }
     }
 }
 
@@ -129,8 +144,11 @@ impl ExecutionTracker {
     fn observe(&mut self, record: &Record) -> [Option<EndedSpan>; 2] {
         let header = &record.header;
         match &record.event {
-            Event::TaskScheduled { execution, occurrence, scheduled_at, .. } => {
+            Event::TaskScheduled { execution, occurrence, scheduled_at, binding, .. } => {
                 self.begin(*execution, 0, *occurrence, *scheduled_at, header);
+                if let Some((open, binding)) = self.open.get_mut(execution).zip(binding.as_ref()) {
+                    open.step.clone_from(&binding.step);
+                }
             }
             Event::TaskReopened { execution, occurrence, scheduled_at, attempts, .. } => {
                 self.begin(*execution, *attempts, *occurrence, *scheduled_at, header);
@@ -245,6 +263,7 @@ impl EndedSpan {
                     .extend(heading.map(|heading| text("escapement.task.name", heading.name.to_owned())));
                 let tenant = replica.tenant_name(tenant);
                 attributes.extend(tenant.map(|tenant| text("escapement.tenant", tenant.to_string())));
+                attributes.extend(open.step.as_deref().map(|step| text("escapement.step", step.to_owned())));
                 ("execution", open.span, open.parent, open.began)
             }
         };

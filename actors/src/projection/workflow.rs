@@ -1,0 +1,103 @@
+//! The part of a workflow's row that tells which executions of its steps count.
+//!
+//! Each retry of a run is a round, in which the repeated steps get new executions. The steps and matrix items
+//! that a retry keeps are those of earlier rounds.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::{KeptStep, WorkflowEvent};
+use serde::{Deserialize, Serialize};
+
+use super::execution::ExecutionRow;
+
+/// The rounds of a run of a workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkflowRow {
+    /// The current round, from 1.
+    pub round: u32,
+    /// Who started the run or retried it.
+    pub requesters: Vec<Arc<str>>,
+    /// The definition with which it started, once it was retried.
+    pub definition: Option<Sealed>,
+    /// Whether the next record reopens the run.
+    pub(super) is_resuming: bool,
+    /// The steps that have a matrix or were kept, by position.
+    steps: BTreeMap<u16, StepRounds>,
+}
+
+/// The rounds of one step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepRounds {
+    /// Matrix items that succeeded in this round or a later one count.
+    pub first: u32,
+    /// The round in which it was decided last, or will be. All its executions of this round count.
+    pub last: u32,
+    /// The number of items of its matrix, if that was determined in its last round.
+    pub items: Option<u32>,
+    /// Its status, if the current round kept it.
+    pub kept: Option<Status>,
+}
+
+impl ExecutionRow {
+    /// The name of its step, if it is a step of a workflow.
+    #[must_use]
+    pub fn step_name(&self) -> Option<&str> {
+        self.binding.as_ref()?.step.as_deref()
+    }
+
+    /// Its item of the step's matrix as JSON text, if it is one.
+    #[must_use]
+    pub fn matrix_text(&self) -> Option<&str> {
+        self.binding.as_ref()?.matrix.as_ref()?.text()
+    }
+}
+
+impl WorkflowRow {
+    /// A run that decides all its steps in this round.
+    pub(super) fn new(round: u32, requested_by: Option<Arc<str>>) -> Self {
+        let requesters = requested_by.into_iter().collect();
+        Self { round, requesters, definition: None, is_resuming: false, steps: BTreeMap::new() }
+    }
+
+    /// The rounds of the step at a position.
+    #[must_use]
+    pub fn step(&self, position: u16) -> StepRounds {
+        let current = StepRounds { first: self.round, last: self.round, items: None, kept: None };
+        self.steps.get(&position).copied().unwrap_or(current)
+    }
+
+    /// Whether an execution of one of the run's steps counts, or a retry has replaced it.
+    #[must_use]
+    pub fn counts(&self, row: &ExecutionRow) -> bool {
+        let Occurrence::Step { round, step, item, .. } = row.occurrence else { return false };
+        let StepRounds { first, last, .. } = self.step(step);
+        round == last || (first..last).contains(&round) && item.is_some() && row.status == Status::Succeeded
+    }
+
+    /// Applies an event to a run that has had `attempts` rounds.
+    pub(super) fn evolve(&mut self, event: &WorkflowEvent, attempts: u32) {
+        match event {
+            WorkflowEvent::MatrixExpanded { step, matrix, .. } => {
+                self.steps.insert(*step, StepRounds { items: Some(matrix.items()), ..self.step(*step) });
+            }
+            WorkflowEvent::WorkflowResumed { definition, kept, requesters, .. } => {
+                let round = attempts.saturating_add(1);
+                let steps = kept.iter().map(|kept| (kept.step, self.rounds_of_kept(kept, round))).collect();
+                let (requesters, definition) = (requesters.clone(), Some(definition.clone()));
+                *self = Self { round, requesters, definition, is_resuming: true, steps };
+            }
+            WorkflowEvent::ApprovalRequested { .. } | WorkflowEvent::ApprovalDecided { .. } => {}
+        }
+    }
+
+    fn rounds_of_kept(&self, kept: &KeptStep, round: u32) -> StepRounds {
+        let before = self.step(kept.step);
+        match kept.status {
+            Some(_) => StepRounds { items: kept.items, kept: kept.status, ..before },
+            None => StepRounds { first: before.first, last: round, items: None, kept: None },
+        }
+    }
+}

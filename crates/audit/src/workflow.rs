@@ -1,0 +1,82 @@
+//! The events of workflows, and the values that are bound to an execution, as readable JSON.
+
+use escapement_domain::event::Event;
+use escapement_domain::workflow::{KeptStep, WorkflowEvent};
+use serde_json::{Map, Value, json};
+
+use super::definition::sealed_text;
+
+pub(crate) fn workflow_data(event: &WorkflowEvent) -> Value {
+    let task = event.task().to_string();
+    match event {
+        WorkflowEvent::MatrixExpanded { run, step, name, matrix, .. } => json!({
+            "task_id": task,
+            "run_id": run.to_string(),
+            "step": &**name,
+            "position": step,
+            "items": matrix.items(),
+        }),
+        WorkflowEvent::ApprovalRequested { run, execution, name, .. } => json!({
+            "task_id": task,
+            "run_id": run.to_string(),
+            "execution_id": execution.to_string(),
+            "step": &**name,
+        }),
+        WorkflowEvent::ApprovalDecided { run, execution, name, comment, subject, .. } => json!({
+            "task_id": task,
+            "run_id": run.to_string(),
+            "execution_id": execution.to_string(),
+            "step": &**name,
+            "comment": comment.as_deref(),
+            "subject": {
+                "digest": subject.digest().to_string(),
+                "definition": subject.definition.to_string(),
+                "parameters": subject.parameters.to_string(),
+                "artifacts": subject.artifacts.to_string(),
+            },
+        }),
+        WorkflowEvent::WorkflowResumed { run, version, definition, kept, from, requesters, .. } => {
+            let opened = definition.open_definition().ok();
+            let steps = opened.as_ref().map(|definition| definition.action.steps()).unwrap_or_default();
+            let name = |position: u16| steps.get(usize::from(position)).map(|step| step.name.as_str());
+            json!({
+                "task_id": task,
+                "run_id": run.to_string(),
+                "task_version": version,
+                "definition_digest": definition.digest().to_string(),
+                "from": from.and_then(|from| name(from.step)),
+                "forced": from.is_some_and(|from| from.is_forced),
+                "kept": kept.iter().map(|step| kept_data(step, name(step.step))).collect::<Vec<Value>>(),
+                "requesters": requesters.iter().map(|name| &**name).collect::<Vec<&str>>(),
+            })
+        }
+    }
+}
+
+fn kept_data(kept: &KeptStep, name: Option<&str>) -> Value {
+    let results = kept.results.iter().map(|(item, result)| (item.to_string(), sealed_text(result)));
+    json!({
+        "step": name,
+        "status": kept.status.map(escapement_domain::execution::state::Status::name),
+        "items": kept.items,
+        "succeeded_items": kept.succeeded,
+        "results": results.collect::<Map<String, Value>>(),
+    })
+}
+
+/// Adds the parameters, the step and the matrix item that an event binds, if any.
+pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
+    if let Event::TaskScheduled { binding, .. }
+    | Event::TaskSkipped { binding, .. }
+    | Event::TaskReopened { binding, .. } = event
+        && let Some((binding, fields)) = binding.as_ref().zip(data.as_object_mut())
+    {
+        let bound = [
+            ("parameters", binding.parameters.as_ref().map(sealed_text)),
+            ("step", binding.step.as_deref().map(Value::from)),
+            ("matrix", binding.matrix.as_ref().map(sealed_text)),
+        ];
+        fields.extend(bound.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+    }
+    data
+}

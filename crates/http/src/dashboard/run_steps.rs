@@ -1,0 +1,205 @@
+//! The steps of a workflow's run on the page of the run or of one of its steps, with the items of one matrix.
+
+use std::sync::Arc;
+
+use escapement_domain::execution::state::Status;
+use escapement_domain::timestamp::Timestamp;
+use escapement_responses::workflows::steps::item_label;
+use escapement_service::ServiceError;
+use escapement_service::read_models::ExecutionRow;
+use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
+
+use super::chain::{Chain, ChainStep};
+use super::formatting::{StatusIcon, format_duration};
+use super::frame::{Page, PageError, Visitor, encoded, see_other};
+use super::now::why;
+use crate::problem::Problem;
+use crate::request::Parameters;
+
+/// Items of a matrix that a page shows.
+const ITEMS_PER_PAGE: usize = 100;
+
+/// Which items of which matrix a page lists.
+pub(super) struct ItemFilter {
+    step: Option<String>,
+    status: Option<Status>,
+    /// The position of the first item.
+    start: u32,
+}
+
+impl ItemFilter {
+    pub(super) fn read(parameters: &mut Parameters) -> Self {
+        let start = parameters.number("start", 0..=u64::from(u32::MAX));
+        Self {
+            step: parameters.text("step"),
+            status: parameters.choice("status", &Status::ALL.map(|status| (status.name(), status))),
+            start: start.and_then(|start| u32::try_from(start).ok()).unwrap_or(0),
+        }
+    }
+}
+
+/// The steps of a run.
+pub(super) struct RunSteps {
+    /// The page of the run.
+    pub(super) page: String,
+    pub(super) graph: Chain,
+    pub(super) steps: Vec<StepLine>,
+    pub(super) matrix: Option<MatrixPage>,
+    pub(super) may_retry: bool,
+}
+
+/// One step or matrix item.
+pub(super) struct StepLine {
+    /// The page with its output, or with its items.
+    pub(super) page: String,
+    pub(super) name: String,
+    pub(super) icon: StatusIcon,
+    pub(super) duration: String,
+    /// Why it has its status, or the counts of its items.
+    pub(super) detail: String,
+}
+
+/// Some items of a matrix.
+pub(super) struct MatrixPage {
+    pub(super) step: String,
+    /// The filters by status: address, label, and whether it is the current one.
+    pub(super) tabs: Vec<(String, String, bool)>,
+    pub(super) items: Vec<StepLine>,
+    /// The address of the next items.
+    pub(super) next: Option<String>,
+}
+
+impl RunSteps {
+    /// The steps of the workflow that an execution is the run or a step of, if any.
+    pub(super) async fn of(
+        visitor: &Visitor,
+        row: &ExecutionRow,
+        filter: &ItemFilter,
+        may_operate: bool,
+    ) -> Result<Option<Self>, PageError> {
+        let service = visitor.call.service.workflow_service();
+        if !row.id.is_step() && !service.is_workflow(row) {
+            return Ok(None);
+        }
+        let id = if row.id.is_step() { row.run() } else { row.id };
+        let run = match service.workflow_run(&visitor.caller, id).await {
+            // Retention removes a run just before its steps.
+            Ok(None) | Err(ServiceError::NoSuchRun) => return Ok(None),
+            Ok(Some(run)) => run,
+            Err(error) => return Err(error.into()),
+        };
+        let now = visitor.call.service.now();
+        let steps: Vec<StepLine> = run.steps.iter().map(|step| step_line(visitor, &run, step)).collect();
+        let node = |(step, line): (&WorkflowStep, &StepLine)| {
+            let position = |name: &Arc<str>| run.steps.iter().position(|other| other.name == *name);
+            let node = ChainStep {
+                page: line.page.clone(),
+                name: line.name.clone(),
+                icon: line.icon,
+                status_text: if step.status.is_some() { line.duration.clone() } else { line.detail.clone() },
+                after: step.needs.join(" and "),
+                is_here: step.rows().any(|own| own.id == row.id),
+                is_reached: step.status.is_some(),
+                x: 0,
+                y: 0,
+            };
+            (node, step.needs.iter().filter_map(position).collect())
+        };
+        let nodes = run.steps.iter().zip(&steps).map(node).collect();
+        let listed = match &filter.step {
+            Some(name) => Some(run.step(name).ok_or_else(|| Problem::not_found("the run has no such step"))?),
+            None => None,
+        };
+        Ok(Some(Self {
+            page: format!("/executions/{id}"),
+            graph: Chain::lay_out(id, run.row.status.name(), nodes),
+            steps,
+            matrix: listed.map(|step| matrix_page(&run, step, filter, now)),
+            may_retry: may_operate
+                && run.row.status.is_final()
+                && run.row.workflow.is_some()
+                && run.task_name.is_some(),
+        }))
+    }
+}
+
+fn items_address(run: &WorkflowView, step: &WorkflowStep, status: Option<Status>, start: u32) -> String {
+    let status = status.map(|status| format!("&status={}", status.name())).unwrap_or_default();
+    let start = if start > 0 { format!("&start={start}") } else { String::new() };
+    format!("/executions/{}?step={}{status}{start}#items", run.row.id, encoded(&step.name))
+}
+
+fn step_line(visitor: &Visitor, run: &WorkflowView, step: &WorkflowStep) -> StepLine {
+    let service = &visitor.call.service;
+    let is_run_open = !run.row.status.is_final();
+    let (page, detail) = match (&step.row, step.status) {
+        (Some(row), _) => {
+            let waits = service.execution_service().standing(row.id).and_then(|open| open.waiting_for);
+            (format!("/executions/{}", row.id), waits.unwrap_or_else(|| why(row)))
+        }
+        (None, Some(_)) => (items_address(run, step, None, 0), item_counts(step)),
+        (None, None) => (
+            format!("/executions/{}", run.row.id),
+            if is_run_open { "waiting" } else { "not reached" }.into(),
+        ),
+    };
+    let unreached = if is_run_open { StatusIcon::SOON } else { StatusIcon::of(Status::Skipped) };
+    let has_ended = step.status.is_some_and(Status::is_final);
+    let finished = step.rows().filter_map(|row| row.finished_at).max().filter(|_| has_ended);
+    StepLine {
+        page,
+        name: step.name.to_string(),
+        icon: step.status.map_or(unreached, StatusIcon::of),
+        duration: duration(step.rows().filter_map(|row| row.started_at).min(), finished, service.now()),
+        detail,
+    }
+}
+
+fn duration(started: Option<Timestamp>, finished: Option<Timestamp>, now: Timestamp) -> String {
+    started.map(|started| format_duration(finished.unwrap_or(now).since(started))).unwrap_or_default()
+}
+
+fn counted_status((status, count): (Status, usize)) -> String {
+    format!("{count} {}", status.name().replace('_', " "))
+}
+
+fn item_counts(step: &WorkflowStep) -> String {
+    let mut counts: Vec<String> = step.counts().into_iter().map(counted_status).collect();
+    if step.not_started() > 0 {
+        counts.push(format!("{} not started", step.not_started()));
+    }
+    if counts.is_empty() { "no items".into() } else { counts.join(", ") }
+}
+
+fn matrix_page(run: &WorkflowView, step: &WorkflowStep, filter: &ItemFilter, now: Timestamp) -> MatrixPage {
+    let tab = |status, label| (items_address(run, step, status, 0), label, status == filter.status);
+    let by_status = step.counts().into_iter().map(|counted| tab(Some(counted.0), counted_status(counted)));
+    let matches = |row: &ExecutionRow| filter.status.is_none_or(|only| only == row.status);
+    let mut rows = step.items.range(filter.start..).filter(|(_, row)| matches(row));
+    let line = |row: &ExecutionRow| StepLine {
+        page: format!("/executions/{}", row.id),
+        name: item_label(row.matrix_text().unwrap_or_default()),
+        icon: StatusIcon::of(row.status),
+        duration: duration(row.started_at, row.finished_at, now),
+        detail: why(row),
+    };
+    MatrixPage {
+        step: step.name.to_string(),
+        tabs: std::iter::once(tab(None, "All".to_owned())).chain(by_status).collect(),
+        items: rows.by_ref().take(ITEMS_PER_PAGE).map(|(_, row)| line(row)).collect(),
+        next: rows.next().map(|(index, _)| items_address(run, step, filter.status, *index)),
+    }
+}
+
+/// The heading of a step's page after the task's name, such as `test env=dev`.
+pub(super) fn step_heading(row: &ExecutionRow) -> Option<String> {
+    let name = row.step_name()?;
+    Some(row.matrix_text().map_or_else(|| name.to_owned(), |item| format!("{name} {}", item_label(item))))
+}
+
+/// Repeats a step and those that follow it.
+pub(super) async fn retry_from(visitor: Visitor) -> Page {
+    let (id, step) = (visitor.call.execution()?, visitor.call.segment("step"));
+    visitor.call.service.workflow_service().retry_whole_run(&visitor.caller, id, Some(step)).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}

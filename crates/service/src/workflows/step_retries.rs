@@ -1,0 +1,289 @@
+//! Retries of workflows. The state machine forgets a run that has ended, so its steps come from the read models.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_domain::codec::{self, Since};
+use escapement_domain::command::{Reopening, Request};
+use escapement_domain::event::SkipReason;
+use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_domain::response::Rejection;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::{KeptStep, Plan, RecalledWorkflow, RetryFrom};
+use escapement_formats::json::{ValidationError, read, request_body, shown, suggestion};
+use utoipa::ToSchema;
+
+use super::WorkflowService;
+use super::steps::{WholeRun, WorkflowStep};
+use crate::caller::{Caller, Consistency};
+use crate::error::ServiceError;
+use crate::executions::service::reopening;
+use crate::read_models::ExecutionRow;
+
+/// Bytes of a command that a retry may take. The rest is for the client's identity and idempotency key.
+const RETRY_BYTES_MAX: usize = COMMAND_BYTES_MAX - 4 * 1024;
+
+request_body! {
+    /// Where a run of a workflow continues.
+    #[derive(Debug, ToSchema)]
+    pub struct RunRetry("a retry of a run") {
+        /// The step to repeat, with all that follow it. Without it, the run continues from what failed.
+        from: Option<String> = optional(read::line(NAME_BYTES_MAX)),
+    }
+}
+
+impl WorkflowService<'_> {
+    /// Retries a run of a workflow or chain from what failed, or a workflow from the step named `from`.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn retry_whole_run(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        from: Option<&str>,
+    ) -> Result<WholeRun, ServiceError> {
+        let as_of = self.await_history(Consistency::Linearizable).await?;
+        let row = self.row_of_run(caller, id)?;
+        let is_workflow = self.is_workflow(&row);
+        if from.is_none() && (!is_workflow || self.chain_started_by(caller, &row).await?.is_some()) {
+            self.retry_run(caller, id).await?;
+            return self.whole_run(caller, id).await;
+        }
+        self.execution_service().may_operate(caller, row.task)?;
+        let from = match from {
+            Some(name) => Ok(Some(self.step_named(&row, name).await?)),
+            None if matches!(row.status, Status::Succeeded | Status::Skipped) => {
+                Err(ServiceError::Rejected(Rejection::NothingToRetry))
+            }
+            None => Ok(None),
+        };
+        self.reopen_workflow(caller, &row, from, as_of).await?;
+        self.whole_run(caller, id).await
+    }
+
+    /// Retries the run of a step, and returns the run's execution. The step gets a new execution there.
+    pub(crate) async fn retry_step(
+        self,
+        caller: &Caller,
+        step: &ExecutionRow,
+        is_forced: bool,
+        as_of: u64,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        let run = self.row_of_run(caller, step.run())?;
+        let from = self.start_of_retry(&run, step, is_forced);
+        self.reopen_workflow(caller, &run, from, as_of).await
+    }
+
+    /// Where a run continues when one of its steps is retried.
+    fn start_of_retry(
+        self,
+        run: &ExecutionRow,
+        row: &ExecutionRow,
+        is_forced: bool,
+    ) -> Result<Option<RetryFrom>, ServiceError> {
+        let Occurrence::Step { step: position, item, .. } = row.occurrence else { return Ok(None) };
+        if row.status == Status::Succeeded {
+            return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
+        }
+        let steps = self.steps_of(run, None)?;
+        let step = steps.iter().find(|step| step.position == position);
+        let current =
+            step.and_then(|step| item.and_then(|item| step.items.get(&item)).or(step.rows().next()));
+        if current.is_none_or(|current| current.id != row.id) {
+            let execution = current.map_or(run.id, |current| current.id);
+            return Err(ServiceError::Rejected(Rejection::Superseded { execution }));
+        }
+        if row.skip_reason().is_some_and(SkipReason::is_condition) && !is_forced {
+            return Err(ServiceError::Rejected(Rejection::ConditionNotMet { since: Since }));
+        }
+        // Repeating a matrix from its start would also repeat the items that succeeded. A step that a
+        // cancellation or a missing approval skipped needs the steps before it.
+        let is_skipped = row.status == Status::Skipped;
+        let continues = item.is_some() || is_skipped && !is_forced;
+        Ok((!continues).then_some(RetryFrom { step: position, is_forced: is_skipped }))
+    }
+
+    async fn step_named(self, run: &ExecutionRow, name: &str) -> Result<RetryFrom, ServiceError> {
+        let invalid = |detail: String| ServiceError::Invalid {
+            faults: vec![ValidationError { pointer: "/from".into(), detail }],
+        };
+        if !self.is_workflow(run) {
+            return Err(invalid("only a run of a workflow can be retried from a step".into()));
+        }
+        let plan = self.plan_of(run).await?.ok_or_else(|| definition_is_gone(run))?;
+        let Some(step) = plan.position(name).and_then(|position| u16::try_from(position).ok()) else {
+            let names: Vec<&str> = plan.steps.iter().map(|step| &*step.name).collect();
+            return Err(invalid(format!(
+                "`{}` is not a step of this run; {}",
+                shown(name),
+                suggestion(name, &names)
+            )));
+        };
+        Ok(RetryFrom { step, is_forced: false })
+    }
+
+    /// Reopens a workflow's execution, unless `from` is the reason to refuse that.
+    async fn reopen_workflow(
+        self,
+        caller: &Caller,
+        run: &ExecutionRow,
+        from: Result<Option<RetryFrom>, ServiceError>,
+        as_of: u64,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        let prepared = match from {
+            _ if !run.status.is_final() => Err(ServiceError::Rejected(Rejection::RunOpen)),
+            Ok(from) => self.workflow_reopening(run, from, as_of).await,
+            Err(refusal) => Err(refusal),
+        };
+        let (request, refusal) = match prepared {
+            Ok(request) => (request, None),
+            // A retry repeated with its idempotency key gets its original response. With a new key, the state
+            // machine rejects this request for its status.
+            Err(refusal) if caller.idempotency.is_some() => {
+                (Reopening { status: Status::Queued, ..reopening(run, as_of) }, Some(refusal))
+            }
+            Err(refusal) => return Err(refusal),
+        };
+        let intent = Intent::OfTask(run.task, Request::RetryExecution(Box::new(request)));
+        match (self.execute(caller, intent).await, refusal) {
+            (Err(ServiceError::Rejected(Rejection::WrongStatus { .. })), Some(refusal)) => Err(refusal),
+            (committed, _) => self.task_service().recorded_execution(caller, committed?.index, run.id).await,
+        }
+    }
+
+    async fn workflow_reopening(
+        self,
+        run: &ExecutionRow,
+        from: Option<RetryFrom>,
+        as_of: u64,
+    ) -> Result<Reopening, ServiceError> {
+        if from.is_some() && run.workflow.is_none() {
+            let reason = "the run never started, so it has no step to repeat. Retry its execution".into();
+            return Err(ServiceError::Unprepared { reason });
+        }
+        let request = Reopening {
+            cause: self.cause_of(run)?,
+            run: self.recalled_run_of(run.tenant, run, as_of)?.map(Box::new),
+            workflow: self.recalled_workflow(run, from).await?,
+            ..reopening(run, as_of)
+        };
+        check_size(codec::encode(&request).len())?;
+        Ok(request)
+    }
+
+    /// The value of [`Reopening::workflow`] for an execution; `None` unless it ran as a workflow and has ended.
+    pub(crate) async fn recalled_workflow(
+        self,
+        run: &ExecutionRow,
+        from: Option<RetryFrom>,
+    ) -> Result<Option<Box<RecalledWorkflow>>, ServiceError> {
+        let Some(workflow) = run.workflow.as_ref().filter(|_| run.status.is_final()) else { return Ok(None) };
+        let definition = self.definition_of_run(run).await?.ok_or_else(|| definition_is_gone(run))?;
+        let plan = Plan::of_sealed(&definition);
+        let steps = self.steps_of(run, Some(&plan))?;
+        // A round that has started decides every step before it ends.
+        let is_decided = run.attempt == workflow.round;
+        let was_stopped = matches!(run.status, Status::Cancelled | Status::TimedOut);
+        let is_gone = |step: &&WorkflowStep| match step.status {
+            None => is_decided,
+            Some(status) if step.total.is_some() => {
+                let may_be_cut_short = was_stopped || workflow.step(step.position).kept.is_some();
+                step.not_started() > 0 && (status == Status::Succeeded || !may_be_cut_short)
+            }
+            Some(_) => step.rows().next().is_none(),
+        };
+        if let Some(step) = steps.iter().find(is_gone) {
+            let reason = format!(
+                "cannot retry the run: this node no longer has the history of step `{}`. Start a new run",
+                step.name
+            );
+            return Err(ServiceError::Unprepared { reason });
+        }
+        let recalled = RecalledWorkflow {
+            version: run.task_version,
+            definition: self.unchanged_definition(run).is_none().then_some(definition),
+            steps: ended_steps(&plan, &steps, from),
+            from,
+            requesters: workflow.requesters.clone(),
+        };
+        check_size(codec::encode(&recalled).len())?;
+        Ok(Some(Box::new(recalled)))
+    }
+}
+
+fn definition_is_gone(run: &ExecutionRow) -> ServiceError {
+    let reason = format!(
+        "cannot retry the run: it used version {} of its task, which is no longer in the event log. Start a new run",
+        run.task_version
+    );
+    ServiceError::Unprepared { reason }
+}
+
+fn check_size(bytes: usize) -> Result<(), ServiceError> {
+    if bytes <= RETRY_BYTES_MAX {
+        return Ok(());
+    }
+    let reason = format!(
+        "cannot retry the run: its definition and the results that the repeated steps read take {bytes} bytes, \
+         and at most {RETRY_BYTES_MAX} are allowed. Retry it from an earlier step, or start a new run"
+    );
+    Err(ServiceError::Unprepared { reason })
+}
+
+/// The status with which a step is recalled. One that a cancellation prevented counts as cancelled, so that it
+/// runs now and keeps the items that had succeeded.
+fn recalled_status(step: &WorkflowStep) -> Option<Status> {
+    let was_prevented = step.was_stopped() || step.status.is_none() && !step.items.is_empty();
+    if was_prevented { Some(Status::Cancelled) } else { step.status }
+}
+
+/// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
+/// that the command has only the results that a repeated step reads.
+fn ended_steps(plan: &Plan, steps: &[WorkflowStep], from: Option<RetryFrom>) -> Vec<KeptStep> {
+    let mut repeated = BTreeSet::new();
+    let mut read = BTreeSet::<usize>::new();
+    let mut ended = Vec::new();
+    for (position, (planned, step)) in plan.steps.iter().zip(steps).enumerate() {
+        let starts_over = from.is_some_and(|from| from.step == step.position)
+            || planned.needs.iter().any(|need| repeated.contains(need));
+        let status = recalled_status(step).filter(|_| !starts_over);
+        let is_kept = status
+            .is_some_and(|status| from.is_some() || matches!(status, Status::Succeeded | Status::Skipped));
+        if !is_kept {
+            repeated.insert(position);
+            read.extend(planned.action_reads.iter().chain(&planned.decision_reads));
+        }
+        ended.extend(status.map(|status| (step, status, is_kept)));
+    }
+    let recalled = |(step, status, is_kept): (&WorkflowStep, Status, bool)| {
+        let items = step.items.iter().map(|(item, row)| (*item, row));
+        let own = step.row.iter().map(|row| (0, row)).filter(|_| is_kept);
+        let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
+        let is_read = read.contains(&usize::from(step.position));
+        KeptStep {
+            step: step.position,
+            status: Some(status),
+            items: step.total,
+            succeeded: counted.clone().filter(|_| !is_kept).map(|(item, _)| item).collect(),
+            results: results(own.chain(counted).filter(|_| is_read)),
+        }
+    };
+    ended.into_iter().map(recalled).collect()
+}
+
+/// The results of a step, up to the one that makes them too long. The state machine then discards them, as it did
+/// before.
+fn results<'a>(rows: impl Iterator<Item = (u32, &'a Arc<ExecutionRow>)>) -> Vec<(u32, Sealed)> {
+    let mut bytes = 0;
+    let results = rows.filter_map(|(item, row)| Some((item, row.result.clone()?)));
+    let is_needed = |(_, result): &(u32, Sealed)| {
+        let before = bytes;
+        bytes += result.open().map_or(0, <[u8]>::len);
+        before <= STEP_RESULTS_BYTES_MAX
+    };
+    results.take_while(is_needed).collect()
+}
