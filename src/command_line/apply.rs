@@ -48,7 +48,7 @@ A file holds tasks in the API's format. Several tasks can be YAML documents, a l
   trigger: {type: cron, expression: \"0 2 * * *\", timezone: Europe/Berlin}
   action: {type: http, method: POST, url: https://runner.example/suites/7}
 A task that runs after others names them: trigger: {type: after, tasks: [nightly]}.
-Beside `tasks`, a file can have the lists `calendars`, `pools`, `limits`, `notifications` and `alerts`, as `export --all` writes them.
+Beside `tasks`, a file can have the lists `calendars`, `pools`, `limits`, `notifications`, `alerts` and `hooks`, as `export --all` writes them.
 
 With --prune, tasks that have the label and are in none of the files are deleted. Input without any task is rejected unless --allow-empty is given.
 Changes to tasks are applied atomically. If that is not possible, for example with more than 512 changes, the command says so.";
@@ -71,7 +71,7 @@ pub(super) struct ApplyCommand {
 
 #[derive(Debug, Args)]
 struct PruneOptions {
-    /// Delete the calendars, pools, limits, notifications and alert rules that are not in the input
+    /// Delete the calendars, pools, limits, notifications, alert rules and hooks that are not in the input
     #[arg(long)]
     prune_settings: bool,
     /// Let --prune or --prune-settings delete everything that it covers if the input has none of it
@@ -132,7 +132,7 @@ impl ApplyCommand {
         }
         if prune_settings && !input.lists_settings && !allow_empty {
             let message = "nothing was changed: the input contains no list of settings, so --prune-settings would \
-                           delete every calendar, pool, limit, notification and alert rule";
+                           delete every calendar, pool, limit, notification, alert rule and hook";
             return Err(
                 Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
             );

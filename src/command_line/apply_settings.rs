@@ -15,6 +15,7 @@ use super::manifest::{Definitions, Manifest};
 use super::screen::note;
 use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::{hidden, keep_stored, masked_fields};
+use super::setting_hooks::compare_hook;
 use super::table::visible;
 
 /// A field of a setting or task that differs. A setting's credentials are masked.
@@ -98,9 +99,10 @@ impl SettingsPlan {
     }
 
     async fn warn_of_missing_secrets(&self, client: &Client) {
-        let notifications = self.writes().filter(|setting| setting.id.kind == SettingKind::Notification);
+        let kinds = [SettingKind::Notification, SettingKind::Hook];
+        let users = self.writes().filter(|setting| kinds.contains(&setting.id.kind));
         let mut needed = BTreeSet::new();
-        for setting in notifications {
+        for setting in users {
             let text = setting.body.to_string();
             needed.extend(secrets_named(&text).into_iter().map(|name| (&setting.id, name.to_owned())));
         }
@@ -112,8 +114,9 @@ impl SettingsPlan {
         for (id, name) in
             needed.iter().filter(|(_, name)| !secrets.iter().any(|secret| secret["name"] == *name))
         {
+            let verb = if id.kind == SettingKind::Hook { "accept deliveries" } else { "send" };
             note(&visible(&format!(
-                "warning: {id} cannot send until the secret `{name}` exists: run `escapement secret put {name}`"
+                "warning: {id} cannot {verb} until the secret `{name}` exists: run `escapement secret put {name}`"
             )));
         }
     }
@@ -205,6 +208,10 @@ impl SettingsPlan {
                     "{source}: cannot write {id}; settings changed so far: {done}, tasks: 0"
                 )));
             })?;
+            // The URL is a credential, and this output often ends up in the log of a pipeline.
+            if id.kind == SettingKind::Hook && written["version"] == 1 && written["deliveries"] == 0 {
+                note(&visible(&format!("note: `escapement hook show {}` prints the URL of {id}", id.name)));
+            }
             for warning in written["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
                 note(&visible(&format!("warning: {source}: {id}: {warning}")));
             }
@@ -254,6 +261,9 @@ fn compare(setting: &Setting, stored: Option<&Setting>) -> Result<SettingChange,
         lines.collect::<Vec<_>>()
     })?;
     let shown: Value = stored.map(|stored| stored.definition().into()).unwrap_or_default();
+    if setting.id.kind == SettingKind::Hook {
+        return compare_hook(&written, stored.map(|_| &shown));
+    }
     let mut wanted = written.clone();
     let mut present = shown.clone();
     keep_stored(&mut wanted, &mut present);

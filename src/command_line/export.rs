@@ -26,7 +26,7 @@ const NAMES_SHOWN_MAX: usize = 5;
 const EXAMPLES: &str = "\
 Examples:
   escapement export > tasks.yaml
-  escapement export --all > cluster.yaml       with calendars, pools, limits, notifications and alert rules
+  escapement export --all > cluster.yaml       with calendars, pools, limits, notifications, alert rules and hooks
   escapement export --label team=qa --output json
   escapement apply -f tasks.yaml               on the same cluster, or on another one";
 
@@ -40,7 +40,7 @@ pub(super) struct ExportCommand {
     /// Only tasks whose name contains this text
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
-    /// Also print all calendars, pools, limits, notifications and alert rules, without credentials
+    /// Also print all calendars, pools, limits, notifications, alert rules and hooks, without credentials
     #[arg(long)]
     all: bool,
 }
@@ -119,6 +119,12 @@ fn note_credentials<'a>(definitions: impl Iterator<Item = &'a Value>) {
     let mut secrets = BTreeSet::new();
     for definition in definitions {
         secrets.extend(secrets_named(&definition.to_string()).into_iter().map(str::to_owned));
+        if definition.get("verify").is_some() {
+            let secret =
+                if definition["secret"] == "***" { ", and needs its `secret` filled in" } else { "" };
+            let name = definition["name"].as_str().unwrap_or_default();
+            note(&visible(&format!("note: in another cluster, hook `{name}` gets a new URL{secret}")));
+        }
         let masked = if definition.get("channel").is_some() { masked_fields(definition) } else { Vec::new() };
         if !masked.is_empty() {
             note(&visible(&format!(

@@ -38,6 +38,10 @@ escapement notification replay ops --after 1200
 escapement notification delete ops
 escapement alert list
 escapement alert delete slow
+escapement hook list
+escapement hook show github
+escapement hook rotate github
+escapement hook delete github
 escapement pool show staging
 escapement pool delete staging
 escapement limit list

@@ -96,6 +96,7 @@ impl Problem {
     fn not_found_advice(&self) -> Option<&'static str> {
         Some(match &*self.collection {
             "alerts" => "see what exists with `escapement alert list`",
+            "hooks" => "see what exists with `escapement hook list`",
             "api-keys" => "see what exists with `escapement token list`",
             "calendars" => "see what exists with `escapement calendar list`",
             "cluster" => "see what exists with `escapement cluster status`",

@@ -144,7 +144,7 @@ impl SecretCommand {
 }
 
 /// Reads a value verbatim, except for the trailing newline of a single line, which editors and shells add.
-fn value(file: Option<&Path>) -> Result<String, Failure> {
+pub(super) fn value(file: Option<&Path>) -> Result<String, Failure> {
     let place = file.filter(|file| *file != Path::new("-"));
     let read_limit = SECRET_BYTES_MAX as u64 + 1;
     let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! Settings in definition files: calendars, pools, limits, notifications and alert rules.
+//! Settings in definition files: calendars, pools, limits, notifications, alert rules and hooks.
 //!
 //! A setting is written as the body of its `PUT` request, plus the name (and for a limit, the kind) that the
 //! request has in its path. It is validated here with the node's own readers, so that an invalid one is found
@@ -10,6 +10,7 @@ use escapement_domain::words::Words as _;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::alerts::input::{AlertLimit, alert, alert_name};
+use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
 use escapement_service::notifications::input::{Escalation, TaskScope, notification, notification_name};
 use escapement_service::schedules::calendar_input::{CalendarDefinition, calendar, calendar_name};
@@ -20,7 +21,11 @@ use super::failure::Failure;
 use super::setting_credentials::hide_queries;
 
 /// Response fields that are state rather than definition.
-const STATE_FIELDS: [&str; 17] = [
+const STATE_FIELDS: [&str; 21] = [
+    "url",
+    "problem",
+    "deliveries",
+    "last_delivery_at",
     "version",
     "updated_at",
     "updated_by",
@@ -48,11 +53,12 @@ pub(super) enum SettingKind {
     Limit,
     Notification,
     Alert,
+    Hook,
 }
 
 impl SettingKind {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Calendar, Self::Pool, Self::Limit, Self::Notification, Self::Alert];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Calendar, Self::Pool, Self::Limit, Self::Notification, Self::Alert, Self::Hook];
 
     /// The key of its list in a file, which is also its collection in the API.
     pub(super) fn list(self) -> &'static str {
@@ -62,6 +68,7 @@ impl SettingKind {
             Self::Limit => "limits",
             Self::Notification => "notifications",
             Self::Alert => "alerts",
+            Self::Hook => "hooks",
         }
     }
 
@@ -75,6 +82,7 @@ impl SettingKind {
             Self::Calendar => Permission::ManageCalendars,
             Self::Pool | Self::Limit => Permission::ManageLimits,
             Self::Notification | Self::Alert => Permission::ManageNotifications,
+            Self::Hook => Permission::ManageHooks,
         }
     }
 
@@ -87,6 +95,8 @@ impl SettingKind {
                 return Err(Failure::stopped(problem.reason())
                     .advise(format!("{alternative}, or use an API key without limits")));
             }
+            // Nodes of earlier releases have no hooks.
+            Err(Failure::Refused(problem)) if problem.status == 404 && self == Self::Hook => Vec::new(),
             items => items?,
         };
         items.into_iter().map(|item| Setting::new(self, "the node's response".into(), item)).collect()
@@ -158,6 +168,7 @@ impl Setting {
             }
             SettingKind::Notification => notification_name(name),
             SettingKind::Alert => alert_name(name),
+            SettingKind::Hook => hook_name(name),
         };
         checked.map_err(|error| vec![error])?;
         normalize(self.id.kind, &self.body)
@@ -179,7 +190,7 @@ impl Setting {
     /// A setting that the node returned, as an item of a list: without state, defaults and credentials.
     pub(super) fn exported(&self) -> Value {
         let mut fields = self.definition();
-        let required = ["capacity", "max_concurrent", "channel", "figure", "limit"];
+        let required = ["capacity", "max_concurrent", "channel", "figure", "limit", "verify", "event"];
         let mut smallest = fields.clone();
         smallest.retain(|name, _| required.contains(&name.as_str()));
         let defaults = match self.id.kind {
@@ -228,6 +239,7 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
                 "escalate": input.ways.escalate.into_iter().map(Escalation::from).collect::<Vec<_>>(),
             })
         }
+        SettingKind::Hook => json!(hook(node)?),
         SettingKind::Alert => {
             let rule = alert(node)?;
             json!({

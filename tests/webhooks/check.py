@@ -1,14 +1,18 @@
 #!/usr/bin/env python3
-"""Checks a node's webhooks with the official CloudEvents and Standard Webhooks libraries.
+"""Checks a node's webhooks with the official CloudEvents, Standard Webhooks and Stripe libraries.
 
     check.py BINARY
 
 Starts a node and a receiver, and has a tenant with a non-ASCII name send a test, a failure with long output and an
-event without a subject. Needs the packages in requirements.txt.
+event without a subject. Then delivers webhooks that the libraries signed to the node's hooks.
+Needs the packages in requirements.txt.
 """
 
 import base64
+import datetime
+import http.client
 import http.server
+import json
 import pathlib
 import queue
 import re
@@ -16,10 +20,12 @@ import subprocess
 import sys
 import tempfile
 import threading
+import urllib.parse
 from typing import Any
 
 from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from standardwebhooks.webhooks import Webhook, WebhookVerificationError
+from stripe import WebhookSignature
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "released"))
 import released  # type: ignore[import-not-found]  # noqa: E402
@@ -79,6 +85,36 @@ def next_event(event_type: str, subject: str | None) -> dict[str, Any]:
     return data
 
 
+def deliver(url: str, body: str, headers: dict[str, str]) -> int:
+    """Posts a webhook, and returns the status of the response."""
+    parts = urllib.parse.urlsplit(url)
+    connection = http.client.HTTPConnection(parts.netloc, timeout=DELIVERY_TIMEOUT_SECONDS)
+    connection.request("POST", parts.path, body.encode(), {"Content-Type": "application/json", **headers})
+    return connection.getresponse().status
+
+
+def signed(verify: str, body: str, age_seconds: int) -> dict[str, str]:
+    """Returns the headers with which the sender's library signs a body."""
+    at = datetime.datetime.now(datetime.UTC) - datetime.timedelta(seconds=age_seconds)
+    seconds = int(at.timestamp())
+    if verify == "stripe":
+        return {"Stripe-Signature": WebhookSignature.generate_signature_header(body, SECRET, seconds)}
+    signature = Webhook(SECRET).sign("msg_1", at, body)
+    return {"webhook-id": "msg_1", "webhook-timestamp": str(seconds), "webhook-signature": signature}
+
+
+def check_hooks(api: Any) -> None:
+    """Delivers an altered, an expired, a valid and a retried webhook of almost 1 MiB to each kind of hook."""
+    body = json.dumps({"id": "evt_1", "type": "invoice.paid", "note": "ü" * 500_000}, ensure_ascii=False)
+    # GitLab's signing tokens follow Standard Webhooks.
+    for verify in ("stripe", "standard", "gitlab"):
+        url = api.ask("PUT", f"/api/hooks/{verify}", {"verify": verify, "secret": SECRET, "event": "paid"})["url"]
+        attempts = [(body + " ", 0), (body, 600), (body, 60), (body, 0)]
+        statuses = [deliver(url, sent, signed(verify, body, age)) for sent, age in attempts]
+        require(statuses == [401, 401, 202, 200], f"the hook for {verify} responded with {statuses}")
+        print(f"verified: deliveries for {verify}")
+
+
 def main(binary: str) -> None:
     receiver = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Receiver)
     threading.Thread(target=receiver.serve_forever, daemon=True).start()
@@ -103,6 +139,8 @@ def main(binary: str) -> None:
 
         api.ask("PUT", "/api/calendars/holidays", {"days": ["2030-12-25"]})
         next_event("CalendarPut", None)
+
+        check_hooks(api)
 
 
 if __name__ == "__main__":

@@ -442,6 +442,18 @@ pub enum Rejection {
     /// A request on a workflow was rejected.
     #[error("{0}")]
     Workflow(crate::workflow::WorkflowRejection, Since<19>),
+    /// A retry that is not forced would run a step whose condition is not met.
+    #[error(
+        "the step was skipped because its condition is not met: retry its run, or force the retry to run the \
+         step regardless"
+    )]
+    ConditionNotMet {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
+    /// A request on a hook was rejected.
+    #[error("{0}")]
+    Hook(crate::hook::HookRejection, Since<19>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

@@ -117,6 +117,8 @@ pub enum EncryptedKind {
     Secret,
     /// The channels of a notification.
     Channel,
+    /// The credentials of a hook.
+    Hook(Since<19>),
 }
 
 /// The same plaintext under another master key.
@@ -327,6 +329,7 @@ impl SecurityEvent {
             Self::SecretScopeChanged { .. } => "SecretScopeChanged",
             Self::Reencrypted { kind: EncryptedKind::Secret, .. } => "SecretReencrypted",
             Self::Reencrypted { kind: EncryptedKind::Channel, .. } => "ChannelReencrypted",
+            Self::Reencrypted { kind: EncryptedKind::Hook(_), .. } => "HookReencrypted",
             Self::ApiKeyCreated { .. } => "ApiKeyCreated",
             Self::ApiKeyRevoked { .. } => "ApiKeyRevoked",
             Self::ApiKeyUsed { .. } => "ApiKeyUsed",

@@ -19,6 +19,7 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
             match kind {
                 EncryptedKind::Secret => json!({ "secret": name, "master_key": key }),
                 EncryptedKind::Channel => json!({ "notification": name, "master_key": key }),
+                EncryptedKind::Hook(_) => json!({ "hook": name, "master_key": key }),
             }
         }
         SecurityEvent::ApiKeyCreated { key, .. } => {

@@ -14,7 +14,7 @@ pub struct MasterKey {
     pub id: String,
     /// Whether the responding node encrypts new values with it.
     pub current: bool,
-    /// Secrets of all tenants that are encrypted with it.
+    /// Secrets and hooks of all tenants that are encrypted with it.
     pub secrets: u64,
     /// Notification channels of all tenants that are encrypted with it.
     pub channels: u64,
@@ -42,7 +42,7 @@ pub struct MasterKeyRotation {
     pub master_key: String,
     /// The identifiers of the other master keys that the node has loaded. They only decrypt.
     pub other_keys: Vec<String>,
-    /// Secrets that this request re-encrypted.
+    /// Secrets and hooks that this request re-encrypted.
     pub secrets: u64,
     /// Notification channels that this request re-encrypted.
     pub channels: u64,
@@ -57,7 +57,7 @@ pub struct MasterKeyRotation {
 pub struct Undecryptable {
     /// Its tenant.
     pub tenant: String,
-    /// `secret` or `notification`.
+    /// `secret`, `notification` or `hook`.
     pub kind: String,
     /// The name.
     pub name: String,
@@ -79,6 +79,7 @@ impl From<UndecryptableValue> for Undecryptable {
         let kind = match kind {
             EncryptedKind::Secret => "secret",
             EncryptedKind::Channel => "notification",
+            EncryptedKind::Hook(_) => "hook",
         };
         Self { tenant: tenant.to_string(), kind: kind.into(), name: name.to_string(), reason }
     }

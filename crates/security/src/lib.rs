@@ -24,6 +24,7 @@ pub mod testing;
 mod tls;
 mod token;
 mod vault;
+pub mod webhook;
 mod wrapped_key;
 
 pub use address::is_safe;

@@ -60,6 +60,7 @@ permissions! {
     ManageCalendars, "calendars.manage", Admin, "Change calendars";
     ManageLimits, "limits.manage", Admin, "Change pools and limits";
     ManageLegalHolds, "legal-holds.manage", Admin, "Place and release legal holds";
+    ManageHooks, "hooks.manage", Admin, "Change hooks and read their URLs, which publish events";
     ManageCluster, "cluster.manage", ClusterAdmin, "Change the membership, transfer leadership, take backups, delete tenants";
     AuditAllTenants, "audit.read-all", ClusterAdmin, "Read the events of every tenant and of the cluster itself";
 }

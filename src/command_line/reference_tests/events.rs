@@ -8,8 +8,11 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 12] = [
+const DESCRIPTIONS: [(&str, &str); 15] = [
+    ("ApprovalGranted", "The record's actor granted an approval. The next event ends the step."),
+    ("ApprovalRejected", "The record's actor rejected an approval. The next event fails the step."),
     ("ChannelReencrypted", "A notification's channel was encrypted with another master key."),
+    ("HookReencrypted", "A hook's credentials were encrypted with another master key."),
     ("LimitDeleted", "A concurrency limit was deleted."),
     ("LimitPut", "A concurrency limit was created, or its capacity changed."),
     ("NotificationGivenUp", "Delivery of some messages for a batch of events was abandoned."),
@@ -63,6 +66,7 @@ fn variant<'a>(source: &'a str, enumeration: &str, name: &str) -> (String, &'a s
 fn delegate(definition: &str) -> &str {
     // The only struct variant that delegates is `SecurityEvent::Noted`.
     let path = between(definition, "(", ")").unwrap_or("ActivityKind");
+    let path = path.split(',').next().unwrap_or(path);
     path.rsplit("::").next().unwrap_or(path)
 }
 

@@ -522,4 +522,6 @@ pub enum Event {
     Monitor(crate::monitor::MonitorEvent),
     /// A run of a workflow progressed.
     Workflow(crate::workflow::WorkflowEvent, Since<19>),
+    /// A hook changed or published a delivery.
+    Hook(crate::hook::HookEvent, Since<19>),
 }

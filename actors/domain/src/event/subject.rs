@@ -60,6 +60,7 @@ impl Event {
             Self::Security(event) => event.name(),
             Self::Notification(event) => event.name(),
             Self::LegalHold(event) => event.name(),
+            Self::Hook(event, _) => event.name(),
             Self::Alert(event) => event.name(),
             Self::Tenant(event) => event.name(),
             Self::Deadline(event) => event.name(),

@@ -203,9 +203,19 @@ struct DispatchResult {
 
 impl ApplyContext<'_> {
     pub(super) fn publish(&mut self, name: &Arc<str>, payload: &Sealed) -> Result<Accepted, Rejection> {
+        self.publish_up_to(name, payload, EVENT_PAYLOAD_BYTES_MAX)
+    }
+
+    /// Publishes an event whose payload has at most `bytes_max` bytes. A rejection records nothing.
+    pub(super) fn publish_up_to(
+        &mut self,
+        name: &Arc<str>,
+        payload: &Sealed,
+        bytes_max: usize,
+    ) -> Result<Accepted, Rejection> {
         let text = payload.text().unwrap_or_default();
         check_limit("bytes of an event's name", name.len(), EVENT_NAME_BYTES_MAX)?;
-        check_limit("bytes of an event's payload", text.len(), EVENT_PAYLOAD_BYTES_MAX)?;
+        check_limit("bytes of an event's payload", text.len(), bytes_max)?;
         let kept = self.replica.publications.counts.get(&self.tenant).copied().unwrap_or_default();
         check_limit(
             "events that are being handed out or whose executions are open",

@@ -22,9 +22,12 @@ impl Replica {
         let secrets =
             secrets.map(|((tenant, name), stored)| (*tenant, EncryptedKind::Secret, name, &stored.value));
         let channels = self.notifications.all();
-        secrets.chain(
-            channels.map(|(tenant, name, stored)| (tenant, EncryptedKind::Channel, name, &stored.channel)),
-        )
+        let channels =
+            channels.map(|(tenant, name, stored)| (tenant, EncryptedKind::Channel, name, &stored.channel));
+        let hooks = self.hooks.all.iter().map(|((tenant, name), stored)| {
+            (*tenant, EncryptedKind::Hook(Since), name, &stored.credentials.encrypted)
+        });
+        secrets.chain(channels).chain(hooks)
     }
 
     /// One of [`Replica::encrypted_values`].
@@ -33,6 +36,7 @@ impl Replica {
         match kind {
             EncryptedKind::Secret => self.security.secret(tenant, name).map(|stored| &stored.value),
             EncryptedKind::Channel => self.notifications.get(tenant, name).map(|stored| &stored.channel),
+            EncryptedKind::Hook(_) => self.hooks.get(tenant, name).map(|hook| &hook.credentials.encrypted),
         }
     }
 
@@ -50,6 +54,7 @@ impl Replica {
             EncryptedKind::Channel => {
                 self.notifications.get_mut(tenant, name).map(|stored| &mut stored.channel)
             }
+            EncryptedKind::Hook(_) => self.hooks.encrypted_mut(tenant, name),
         };
         if let Some(stored) = stored {
             *stored = value.clone();

@@ -20,6 +20,7 @@ use super::calendars::{Calendars, CalendarsSnapshot};
 use super::chains::{self, Chains, WorkflowRun, Workflows};
 use super::corrections::Corrections;
 use super::deadlines::{Deadlines, DeadlinesSnapshot};
+use super::hooks::Hooks;
 use super::index::Index;
 use super::interning::Interned;
 use super::legal_holds::LegalHolds;
@@ -69,6 +70,7 @@ pub struct Snapshot {
     security: Security,
     notifications: Notifications,
     legal_holds: LegalHolds,
+    hooks: Hooks,
     alerts: Alerts,
     monitors: Monitors,
     settings: BTreeMap<NodeId, Settings>,
@@ -123,6 +125,9 @@ struct Header {
     /// The number of parts with runs of workflows, which follow the part with alert rules.
     #[serde(with = "Since::<19>")]
     workflows: u64,
+    /// The number of parts with hooks, which follow those with runs of workflows.
+    #[serde(with = "Since::<19>")]
+    hooks: u64,
 }
 
 /// Why a snapshot cannot be restored.
@@ -166,6 +171,7 @@ impl Replica {
             security: self.security.clone(),
             notifications: self.notifications.clone(),
             legal_holds: self.legal_holds.clone(),
+            hooks: self.hooks.clone(),
             alerts: self.alerts.clone(),
             monitors: self.monitors.clone(),
             settings: self.settings.clone(),
@@ -202,6 +208,7 @@ impl Replica {
         let notifications = read_notifications(&header, reader)?;
         let alerts = read_part_if(header.has_alerts, "snapshot alerts", reader)?;
         let workflows = read_workflows(header.workflows, reader)?;
+        let hooks = read_hooks(header.hooks, reader)?;
         let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.of_node().is_none());
         let leased = executions.values().filter(|open| outside(open)).map(|open| open.id).collect();
         let mut pool_users = UsageCounts::default();
@@ -228,6 +235,7 @@ impl Replica {
             security,
             notifications,
             legal_holds: header.legal_holds,
+            hooks,
             alerts,
             monitors: header.monitors,
             settings: header.settings,
@@ -305,6 +313,7 @@ impl Snapshot {
             node_lease: self.node_lease,
             trackers: self.notifications.trackers.len() as u64,
             workflows: self.workflows.len() as u64,
+            hooks: self.hooks.all.len() as u64,
             has_alerts: self.alerts != Alerts::default(),
             monitors: self.monitors.clone(),
             quotas: self.quotas.clone(),
@@ -342,7 +351,8 @@ impl Snapshot {
         if header.has_alerts {
             write_part(&self.alerts, writer)?;
         }
-        self.workflows.iter().try_for_each(|run| write_part(run, writer))
+        self.workflows.iter().try_for_each(|run| write_part(run, writer))?;
+        self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))
     }
 
     /// The hash of the state.
@@ -381,6 +391,15 @@ fn read_workflows(count: u64, reader: &mut dyn Read) -> Result<Workflows, Snapsh
         workflows.restore(id, run);
     }
     Ok(workflows)
+}
+
+fn read_hooks(count: u64, reader: &mut dyn Read) -> Result<Hooks, SnapshotError> {
+    let mut hooks = Hooks::default();
+    for _ in 0..count {
+        let (id, stored) = read_part("snapshot hook", reader)?;
+        hooks.insert(id, stored);
+    }
+    Ok(hooks)
 }
 
 fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned), SnapshotError> {

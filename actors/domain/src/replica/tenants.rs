@@ -118,6 +118,7 @@ impl Replica {
         self.security.forget(tenant);
         self.notifications.forget(tenant);
         self.alerts.forget(tenant);
+        self.hooks.forget(tenant);
         self.monitors.forget(tenant, None);
         self.quotas.set.remove(&tenant);
     }

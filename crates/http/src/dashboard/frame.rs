@@ -27,14 +27,16 @@ use crate::request::Call;
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; form-action 'self'; base-uri 'none'; \
                       frame-ancestors 'none'; connect-src 'self'";
 /// The pages in the navigation bar.
-const SCREENS: [(&str, &str); 9] = [
+const SCREENS: [(&str, &str); 11] = [
     ("Overview", "/"),
     ("Timeline", "/timeline"),
     ("Tasks", "/tasks"),
+    ("Approvals", "/approvals"),
     ("Report", "/report"),
     ("Limits", "/limits"),
     ("Alerts", "/alerts"),
     ("Notifications", "/notifications"),
+    ("Hooks", "/hooks"),
     (AUDIT, "/audit"),
     ("Cluster", "/cluster"),
 ];

@@ -136,8 +136,9 @@ fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId,
         extensions.get::<Principal>().map(|principal| format!("{}/{}", principal.tenant, principal.subject));
     let by = by.unwrap_or_default();
     let method = request.method();
-    // The path of a ping holds its credential, also if a proxy has passed on an unknown prefix.
-    let path = if request.path().contains("/ping/") { router::route_label(request) } else { request.path() };
+    // The path of a ping or a hook holds its credential, also if a proxy has passed on an unknown prefix.
+    let has_credential = ["/ping/", "/hooks/"].iter().any(|part| request.path().contains(part));
+    let path = if has_credential { router::route_label(request) } else { request.path() };
     if is_refused {
         let outcome = if status.is_server_error() { "failed" } else { "rejected" };
         tracing::info!(correlation_id = %correlation, %method, path, by, from, status = status.as_u16(), "request {outcome}");

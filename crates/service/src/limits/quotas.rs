@@ -5,6 +5,7 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
+use escapement_domain::hook::HookRequest;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::quota::{Quota, QuotaRequest};
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
@@ -99,7 +100,12 @@ impl LimitService<'_> {
             Intent::ChangeTasks(changes) => {
                 changes.items.iter().any(|(_, change)| change.definition().is_some())
             }
-            Intent::Shared(request) => matches!(request, Request::PublishEvent { .. }),
+            Intent::Shared(request) => {
+                matches!(
+                    request,
+                    Request::PublishEvent { .. } | Request::Hook(HookRequest::Deliver { .. }, _)
+                )
+            }
             Intent::Backfill { .. } | Intent::OfTask(..) => false,
         };
         if !adds {

@@ -58,7 +58,7 @@ pub struct UndecryptableValue {
     pub tenant: Arc<str>,
     /// The kind of value.
     pub kind: EncryptedKind,
-    /// The name of the secret or notification.
+    /// The name of the secret, notification or hook.
     pub name: Arc<str>,
     /// Why it cannot be decrypted.
     pub reason: String,
@@ -204,6 +204,7 @@ impl SecretService<'_> {
         let place = match kind {
             EncryptedKind::Secret => secrets::place(tenant_name, name),
             EncryptedKind::Channel => notifications::place(tenant_name, name),
+            EncryptedKind::Hook(_) => crate::hooks::place(tenant_name, name),
         };
         let vault = &self.deps.vault;
         // A channel from before the cluster had a master key is stored in plain text.

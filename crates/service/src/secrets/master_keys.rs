@@ -22,7 +22,7 @@ pub type MemberKeys = BTreeMap<NodeId, Option<Vec<KeyId>>>;
 /// Numbers of encrypted values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ValueCounts {
-    /// Secrets.
+    /// Secrets, including the credentials of hooks.
     pub secrets: u64,
     /// Notification channels.
     pub channels: u64,
@@ -31,7 +31,7 @@ pub struct ValueCounts {
 impl ValueCounts {
     pub(crate) fn add(&mut self, kind: EncryptedKind) {
         match kind {
-            EncryptedKind::Secret => self.secrets += 1,
+            EncryptedKind::Secret | EncryptedKind::Hook(_) => self.secrets += 1,
             EncryptedKind::Channel => self.channels += 1,
         }
     }

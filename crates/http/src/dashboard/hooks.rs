@@ -1,0 +1,50 @@
+//! The hooks page. It shows no URLs, because they are credentials.
+
+use askama::Template;
+use escapement_domain::words::Words as _;
+use escapement_security::Permission;
+use escapement_service::hooks::HookView;
+
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, Visitor};
+
+#[derive(Template)]
+#[template(path = "hooks.html", config = "src/dashboard/askama.toml")]
+struct HooksPage {
+    frame: Frame,
+    headline: String,
+    may_manage: bool,
+    hooks: Vec<HookRow>,
+}
+
+struct HookRow {
+    name: String,
+    verify: &'static str,
+    event: String,
+    types: String,
+    problem: Option<String>,
+    deliveries: u64,
+    last_delivery: Option<DisplayTime>,
+}
+
+pub(super) async fn show(visitor: Visitor) -> Page {
+    let found = visitor.call.service.hook_service().hooks(&visitor.caller).await?;
+    let now = visitor.call.service.now();
+    let row = |view: HookView| HookRow {
+        name: view.name.to_string(),
+        verify: view.stored.hook.verify.word(),
+        types: view.stored.hook.types.join(", "),
+        event: view.stored.hook.event,
+        problem: view.problem,
+        deliveries: view.stored.deliveries,
+        last_delivery: view.stored.last_delivery_at.map(|at| visitor.zone.relative(now, at)),
+    };
+    let hooks: Vec<HookRow> = found.into_iter().map(row).collect();
+    let page = HooksPage {
+        frame: Frame::new("Hooks", "Hooks", &visitor),
+        headline: if hooks.is_empty() { "No hooks".into() } else { counted(hooks.len(), "hook", "hooks") },
+        may_manage: visitor.caller.may(Permission::ManageHooks).is_ok(),
+        hooks,
+    };
+    Ok(visitor.show(&page))
+}
