@@ -114,7 +114,7 @@ fn queues_of(replica: &Replica, tenant: &str) -> BTreeMap<Arc<str>, QueueView> {
         match open.stage {
             Stage::Running(_) => named(name, |queue| queue.running += 1),
             Stage::Queued => named(name, |queue| queue.waiting += 1),
-            Stage::Held | Stage::Retrying { .. } => {}
+            Stage::Held | Stage::Retrying { .. } | Stage::RunningSteps { .. } => {}
         }
     }
     queues

@@ -70,7 +70,7 @@ impl MonitorService<'_> {
                 Stage::Running(grant) => {
                     matches!(&grant.holder, Holder::Outside { worker, .. } if **worker == *WORKER)
                 }
-                Stage::Held | Stage::Retrying { .. } => false,
+                Stage::Held | Stage::Retrying { .. } | Stage::RunningSteps { .. } => false,
             })
         };
         self.deps.machine.read(|replica| {
