@@ -10,6 +10,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use escapement_responses::schedules::occurrence::Backfill;
+use escapement_responses::workflows::run::Run;
 use escapement_service::schedules::occurrence_input::BackfillRange;
 
 use super::client::{Client, Request};
@@ -28,7 +29,7 @@ const BACKFILL_EXAMPLES: &str = "Examples:
   escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
   escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z --concurrency 4 --follow
 
-Every occurrence in the range runs once, oldest first, even if it ran before. Occurrences excluded by a calendar are omitted. Only --concurrency limits them; the overlap policy does not apply. At most 10000 occurrences are allowed.";
+Every occurrence in the range runs once, oldest first, even if it ran before. Occurrences excluded by a calendar are omitted. Only --concurrency limits them; the overlap policy does not apply. An occurrence ends when the tasks that run after it have ended. At most 10000 occurrences are allowed.";
 
 const BACKFILLS_EXAMPLES: &str = "\
 Examples:
@@ -72,7 +73,7 @@ pub(super) struct BackfillOptions {
     /// End of the time range, which must be in the past
     #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
     to: Timestamp,
-    /// Number of concurrent executions, up to 100
+    /// Number of concurrent runs, up to 100
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100))]
     concurrency: u32,
     /// Show progress until the backfill ends
@@ -133,7 +134,7 @@ impl BackfillOptions {
         Ok(())
     }
 
-    /// Counts the backfill's executions in the range, fired since `since`, by status.
+    /// Counts the backfill's runs in the range, fired since `since`, by status.
     async fn outcomes(
         &self,
         client: &Client,
@@ -146,12 +147,29 @@ impl BackfillOptions {
             .query("from", Some(self.from))
             .query("to", Some(Timestamp(self.to.0.saturating_add(1))));
         let mut outcomes = BTreeMap::new();
+        let mut has_steps = true;
         for execution in client.fetch_all::<Execution>(&request).await? {
-            if execution.trigger == TriggeredBy::Backfill && instant(&execution.fired_at) >= since {
-                *outcomes.entry(execution.status.to_string()).or_default() += 1;
+            if execution.trigger != TriggeredBy::Backfill || instant(&execution.fired_at) < since {
+                continue;
             }
+            let of_run = if has_steps { status_of_run(client, &execution).await } else { None };
+            // The first run shows whether the task has successors, which saves a request for each of the others.
+            has_steps = of_run.is_some();
+            *outcomes.entry(of_run.unwrap_or_else(|| execution.status.to_string())).or_default() += 1;
         }
         Ok(outcomes)
+    }
+}
+
+/// The status of the run that an execution began; `None` if it has no other steps, or cannot be read.
+async fn status_of_run(client: &Client, first: &Execution) -> Option<String> {
+    match client.fetch::<Run>(&Request::get(["api", "runs", first.id.as_str()])).await {
+        Ok(run) => (run.steps.len() > 1).then(|| run.status.to_string()),
+        // An API key that is limited to some tasks may start a backfill, but not read runs.
+        Err(failure) => {
+            note(&format!("the summary omits the tasks that run after this one: {failure}"));
+            None
+        }
     }
 }
 

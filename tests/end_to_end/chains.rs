@@ -405,3 +405,21 @@ fn the_leader_dies_in_mid_chain_and_each_step_runs_once() {
         assert_eq!(of, all);
     }
 }
+
+#[test]
+fn a_backfill_gives_each_step_its_date_and_reports_whole_runs() {
+    let development = Development::start();
+    let api = development.api();
+    let extract = api.create_id(&noop("extract", &json!({ "type": "cron", "expression": "0 2 1 * *" })));
+    let fails_in_march = r#"case "$ESCAPEMENT_SCHEDULED_AT" in 2025-03-*) exit 1;; esac"#;
+    let load = api.create_id(&script("load", &after(&[&extract], "all_succeeded"), fails_in_march));
+    let range = ["--from", "2025-01-01T00:00:00Z", "--to", "2025-05-02T00:00:00Z", "--concurrency", "3"];
+    let arguments = [&["task", "backfill", &extract, "--follow"], &range[..]].concat();
+    let output = run_cli(&api, &arguments, None).expect(0);
+    assert!(output.err.contains("the backfill has ended: 1 failed, 4 succeeded"), "{}", output.err);
+    let loaded = api.get(&format!("/api/executions/?task_id={load}"));
+    let mut months: Vec<_> =
+        items(&loaded).iter().map(|one| text(one, "scheduled_at")[..7].to_owned()).collect();
+    months.sort_unstable();
+    assert_eq!(months, (1..=5).map(|month| format!("2025-0{month}")).collect::<Vec<_>>());
+}

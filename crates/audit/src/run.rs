@@ -11,13 +11,16 @@ pub(crate) fn run_data(event: &RunEvent) -> Value {
         RunEvent::RunCancelled { task, run } => {
             json!({ "task_id": task.to_string(), "run_id": run.to_string() })
         }
-        RunEvent::RunTakenUp { task, run, round, recalled, dropped, reopened, .. } => json!({
+        RunEvent::RunTakenUp { task, run, round, recalled, dropped, reopened, forced, .. } => json!({
             "task_id": task.to_string(),
             "run_id": run.to_string(),
             "round": round,
             "recalled": recalled.iter().map(ended).collect::<Vec<Value>>(),
             "decided_anew": dropped.iter().map(ToString::to_string).collect::<Vec<String>>(),
             "reopened": reopened.iter().map(step).collect::<Vec<Value>>(),
+            "forced": forced.as_ref().map(|forced| {
+                json!({ "execution_id": forced.execution.to_string(), "by": &*forced.by })
+            }),
         }),
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::event::SkipReason;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId};
@@ -41,6 +42,18 @@ pub struct Reopening {
     /// What its steps had achieved, if it ran as a workflow.
     #[serde(with = "Since::<19>")]
     pub workflow: Option<Box<RecalledWorkflow>>,
+    /// Why it was skipped, if it is a skipped step of a chain.
+    #[serde(with = "Since::<19>")]
+    pub skip: Option<RecalledSkip>,
+}
+
+/// The skip of a step of a chain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecalledSkip {
+    /// Its reason.
+    pub reason: SkipReason,
+    /// Whether the step is to run even if its condition is not met.
+    pub is_forced: bool,
 }
 
 /// A run of a chain that ended.

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::execution::state::Status;
-use crate::identifier::{ExecutionId, TaskId};
+use crate::codec::Since;
+use crate::execution::state::{Occurrence, Status};
+use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
+use crate::timestamp::Timestamp;
 
 /// A manual action on a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +36,42 @@ pub enum RunEvent {
         dropped: Vec<TaskId>,
         /// The reopened steps and their executions.
         reopened: Vec<(TaskId, ExecutionId)>,
+        /// How the run began, if that is known.
+        #[serde(with = "Since::<19>")]
+        origin: Option<Box<RunOrigin>>,
+        /// The step that is reopened although its condition is not met.
+        #[serde(with = "Since::<19>")]
+        forced: Option<Box<ForcedStep>>,
     },
+}
+
+/// The occurrence that began a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunOrigin {
+    /// The occurrence of its first execution.
+    pub occurrence: Occurrence,
+    /// The scheduled time of that execution, which all steps share.
+    pub scheduled_at: Timestamp,
+}
+
+impl RunOrigin {
+    /// The backfill that the run belongs to, if any.
+    #[must_use]
+    pub fn backfill(&self) -> Option<CommandId> {
+        match self.occurrence {
+            Occurrence::Backfill { backfill, .. } => Some(backfill),
+            _ => None,
+        }
+    }
+}
+
+/// A retry that overrides a step's condition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcedStep {
+    /// The step's execution.
+    pub execution: ExecutionId,
+    /// Who forced it.
+    pub by: Arc<str>,
 }
 
 /// How a step of a run ended.

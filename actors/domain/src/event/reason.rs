@@ -106,6 +106,31 @@ pub enum SkipReason {
 }
 
 impl SkipReason {
+    /// Whether a step was skipped because its condition was not met.
+    #[must_use]
+    pub fn is_condition(&self) -> bool {
+        matches!(
+            self,
+            Self::Unsuccessful { .. }
+                | Self::NoneFailed
+                | Self::NeedUnsuccessful { .. }
+                | Self::ValuesDiffer { .. }
+        )
+    }
+
+    /// Whether work was dropped: it should have run, and nobody had turned it off.
+    #[must_use]
+    pub fn drops_work(&self) -> bool {
+        matches!(
+            self,
+            Self::Overlap
+                | Self::OverlapQueueFull
+                | Self::TooManyOpen
+                | Self::OwnerDisabled { .. }
+                | Self::QuotaReached { .. }
+        )
+    }
+
     /// The name that the API uses.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -1,5 +1,5 @@
 //! Backfills: past instants that run in order, with limited concurrency. The remaining instants are in the
-//! state, and the end of one execution starts the next.
+//! state, and the end of one run, with all steps of its chain, starts the next.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use super::chains::RUN_ORIGINS_SINCE;
 use super::evolve::not_handled;
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
@@ -49,6 +50,23 @@ impl Replica {
     pub fn backfills_of(&self, task: TaskId) -> impl Iterator<Item = (CommandId, &Backfill)> {
         let of_task = move |(_, backfill): &(&CommandId, &Backfill)| backfill.task == task;
         self.backfills.iter().filter(of_task).map(|(id, backfill)| (*id, backfill))
+    }
+
+    /// How many runs of a backfill have not ended.
+    #[must_use]
+    pub fn open_runs_of(&self, id: CommandId) -> u32 {
+        let in_steps = self.chains.runs_of_backfill(id).filter(|run| !self.executions.contains_key(run));
+        let first = self.backfills.get(&id).map_or(0, |backfill| backfill.open);
+        first.saturating_add(u32::try_from(in_steps.count()).unwrap_or(u32::MAX))
+    }
+
+    /// The backfills that can start an instant or end, because a run of a chain has ended.
+    pub(super) fn ready_backfills(&self) -> impl Iterator<Item = CommandId> {
+        let is_ready = |(id, backfill): &(&CommandId, &Backfill)| {
+            let allowed = if backfill.left.is_empty() { 1 } else { backfill.concurrency };
+            self.format >= RUN_ORIGINS_SINCE && backfill.open < allowed && self.open_runs_of(**id) < allowed
+        };
+        self.backfills.iter().filter(is_ready).map(|(id, _)| *id)
     }
 
     pub(super) fn evolve_backfill(&mut self, record: &Record) {
@@ -153,7 +171,18 @@ impl ApplyContext<'_> {
         for event in stopped {
             self.record(self.tenant, event);
         }
+        for run in self.replica.chains.runs_of_backfill(backfill).collect::<Vec<_>>() {
+            // This cannot fail, because the run is in the state.
+            let _ = self.cancel_run(run);
+        }
         Ok(Accepted::Done)
+    }
+
+    /// Continues the backfills whose runs have ended.
+    pub(super) fn continue_backfills(&mut self) {
+        for id in self.replica.ready_backfills().collect::<Vec<_>>() {
+            self.continue_backfill(id);
+        }
     }
 
     /// Runs the next instants of a backfill up to its concurrency, and ends it when none is left.
@@ -161,12 +190,13 @@ impl ApplyContext<'_> {
         while let Some(backfill) = self.replica.backfills.get(&id) {
             let tenant = backfill.tenant;
             let task = backfill.task;
+            let open = self.replica.open_runs_of(id);
             let event = match backfill.left.front() {
-                Some(instant) if backfill.open < backfill.concurrency => {
+                Some(instant) if open < backfill.concurrency => {
                     let Some(current) = self.replica.tasks.get(backfill.slot) else { return };
                     task_rules::backfill(current, id, *instant)
                 }
-                None if backfill.open == 0 => Event::BackfillEnded { task, backfill: id, left_out: 0 },
+                None if open == 0 => Event::BackfillEnded { task, backfill: id, left_out: 0 },
                 Some(_) | None => return,
             };
             self.record(tenant, event);

@@ -144,9 +144,21 @@ impl Deadlines {
     }
 
     fn begin(&mut self, key: TaskKey, occurrence: Occurrence, scheduled_at: Timestamp, progress: Progress) {
+        self.begin_from(scheduled_at, key, occurrence, scheduled_at, progress);
+    }
+
+    /// A deadline that is a duration counts from `start`.
+    fn begin_from(
+        &mut self,
+        start: Timestamp,
+        key: TaskKey,
+        occurrence: Occurrence,
+        scheduled_at: Timestamp,
+        progress: Progress,
+    ) {
         let Some(watched) = self.tasks.get(&key) else { return };
         let due = match watched.rule.deadline {
-            Deadline::After(span) => Some(scheduled_at.plus(span)),
+            Deadline::After(span) => Some(start.plus(span)),
             Deadline::TimeOfDay(_) => None,
         };
         let is_from_schedule = matches!(occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_));
@@ -233,12 +245,22 @@ impl Replica {
                 self.deadlines.put(key, *execution, watch);
             }
             Event::TaskScheduled { occurrence: Occurrence::Backfill { .. }, .. } => {}
+            Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. }
+                if self.chains.is_backfill_step(*occurrence) => {}
             Event::TaskScheduled { occurrence, scheduled_at, .. } => {
-                self.deadlines.begin(key, *occurrence, *scheduled_at, Progress::Queued);
+                let start = triggered_at(record, *occurrence, *scheduled_at);
+                self.deadlines.begin_from(start, key, *occurrence, *scheduled_at, Progress::Queued);
             }
             Event::TaskSkipped { occurrence, scheduled_at, reason, .. } => {
-                if !is_intended(*occurrence, reason) && !self.was_paused(key, *scheduled_at) {
-                    self.deadlines.begin(key, *occurrence, *scheduled_at, Progress::Ended(Status::Skipped));
+                let start = triggered_at(record, *occurrence, *scheduled_at);
+                if !is_intended(*occurrence, reason) && !self.was_paused(key, start) {
+                    self.deadlines.begin_from(
+                        start,
+                        key,
+                        *occurrence,
+                        *scheduled_at,
+                        Progress::Ended(Status::Skipped),
+                    );
                 }
             }
             // The instants in between are not recorded, and their deadlines are between those of these two.
@@ -270,6 +292,12 @@ impl Replica {
         self.task(tenant, task)
             .is_some_and(|task| task.paused.is_some() || instant <= task.activity.resumed_at)
     }
+}
+
+/// When an occurrence became due. A step of a chain has its run's scheduled time, but cannot start before its
+/// predecessors end.
+fn triggered_at(record: &Record, occurrence: Occurrence, scheduled_at: Timestamp) -> Timestamp {
+    if matches!(occurrence, Occurrence::After { .. }) { record.header.at } else { scheduled_at }
 }
 
 /// Whether nobody expects a skipped occurrence to succeed.

@@ -256,7 +256,7 @@ pub fn follow(
     open: &OpenExecutions,
     occurrence: Occurrence,
     unmet: Option<SkipReason>,
-    now: Timestamp,
+    scheduled_at: Timestamp,
 ) -> Vec<Event> {
     let idle = match task.phase() {
         Phase::Active => None,
@@ -264,10 +264,10 @@ pub fn follow(
         Phase::Finished => Some(SkipReason::Exhausted),
     };
     match unmet.or(idle) {
-        Some(reason) => vec![skipped(task, occurrence, now, task.next, reason)],
+        Some(reason) => vec![skipped(task, occurrence, scheduled_at, task.next, reason)],
         None => {
             let following = Following { after_run: task.next, after_skip: task.next };
-            start(task, open, occurrence, now, following)
+            start(task, open, occurrence, scheduled_at, following)
         }
     }
 }

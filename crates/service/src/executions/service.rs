@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_domain::codec::Since;
 use escapement_domain::command::{Reopening, Request};
+use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
@@ -41,6 +43,8 @@ pub struct OpenExecutionState {
     pub priority: u8,
     /// Why it is waiting; `None` if it is running.
     pub waiting_for: Option<String>,
+    /// Whether it is the run of a workflow.
+    pub is_workflow: bool,
 }
 
 /// Selects part of an execution's output.
@@ -117,7 +121,11 @@ impl ExecutionService<'_> {
     pub fn standing(self, id: ExecutionId) -> Option<OpenExecutionState> {
         self.deps.machine.read(|replica| {
             let open = replica.execution(id)?;
-            Some(OpenExecutionState { priority: open.priority, waiting_for: waiting_for(open, replica) })
+            Some(OpenExecutionState {
+                priority: open.priority,
+                waiting_for: waiting_for(open, replica),
+                is_workflow: open.rules.is_workflow(),
+            })
         })
     }
 
@@ -169,6 +177,8 @@ impl ExecutionService<'_> {
             let after = query.after.filter(|after| after.attempt == attempt.number);
             let limit = query.limit.saturating_sub(page.items.len());
             let read = match attempt.worker {
+                // The output of a workflow is that of its steps.
+                AttemptWorker::Cluster(_) => continue,
                 AttemptWorker::Outside(_) if ping_output(&row, attempt, after, 1).lines.is_empty() => {
                     continue;
                 }
@@ -229,10 +239,29 @@ impl ExecutionService<'_> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        self.retry_execution_with(caller, id, false).await
+    }
+
+    /// As [`Self::retry_execution`]. If it is forced, a step that was skipped by its condition runs regardless.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn retry_execution_with(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        is_forced: bool,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let as_of = self.await_history(crate::Consistency::Linearizable).await?;
         let row = self.find_execution(caller, id)?;
         let tenant = row.tenant;
         self.may_operate(caller, row.task)?;
+        if id.is_step() {
+            if !is_forced && row.skip_reason().is_some_and(SkipReason::is_condition) {
+                return Err(ServiceError::Rejected(Rejection::ConditionNotMet { since: Since }));
+            }
+            return self.workflow_service().retry_step(caller, &row, is_forced, as_of).await;
+        }
         let allowed = row.status.is_final() && row.status != Status::Succeeded;
         // A retry repeated with its idempotency key gets its original response, whatever the execution's
         // status is now.
@@ -242,6 +271,8 @@ impl ExecutionService<'_> {
         let reopening = Reopening {
             cause: self.workflow_service().cause_of(&row)?,
             run: self.workflow_service().recalled_run_of(tenant, &row, as_of)?.map(Box::new),
+            skip: self.workflow_service().recalled_skip(&row, is_forced),
+            workflow: self.workflow_service().recalled_workflow(&row, None).await?,
             ..reopening(&row, as_of)
         };
         let committed = self
@@ -336,5 +367,6 @@ pub(crate) fn reopening(row: &ExecutionRow, as_of: u64) -> Reopening {
         run: None,
         binding: row.binding.clone(),
         workflow: None,
+        skip: None,
     }
 }

@@ -30,7 +30,7 @@ pub struct BackfillView {
     pub concurrency: u32,
     /// When it was requested.
     pub started_at: Timestamp,
-    /// How many of its executions are open.
+    /// How many of its runs are open.
     pub open: u32,
     /// The number of occurrences that have not run yet.
     pub left: u32,
@@ -91,13 +91,16 @@ impl ScheduleService<'_> {
 
     fn find_backfills(self, task: TaskId) -> Vec<BackfillView> {
         self.deps.machine.read(|replica| {
-            replica.backfills_of(task).map(|(id, backfill)| BackfillView::of(id, backfill)).collect()
+            replica
+                .backfills_of(task)
+                .map(|(id, backfill)| BackfillView::of(id, backfill, replica.open_runs_of(id)))
+                .collect()
         })
     }
 }
 
 impl BackfillView {
-    fn of(id: CommandId, backfill: &Backfill) -> Self {
+    fn of(id: CommandId, backfill: &Backfill, open: u32) -> Self {
         let (from, to) = backfill.range;
         Self {
             id,
@@ -107,7 +110,7 @@ impl BackfillView {
             total: backfill.total,
             concurrency: backfill.concurrency,
             started_at: backfill.started_at,
-            open: backfill.open,
+            open,
             left: u32::try_from(backfill.left.len()).unwrap_or(u32::MAX),
         }
     }

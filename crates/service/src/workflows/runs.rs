@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::command::{RecalledRun, RecalledStep, Request};
+use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::Replica;
-use escapement_domain::replica::chains::{StepOutcome, tasks_document};
+use escapement_domain::replica::chains::{RUN_ORIGINS_SINCE, StepOutcome, tasks_document};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::rules::After;
 use escapement_domain::task::trigger::AfterCondition;
@@ -61,9 +61,9 @@ pub struct StepView {
 pub enum RunStatus {
     /// A step is open or not decided yet.
     Running,
-    /// It ended, and no step failed or was cancelled.
+    /// It ended, and no step failed, was dropped or was cancelled.
     Succeeded,
-    /// It ended, and a step failed permanently.
+    /// It ended, and a step failed permanently or was dropped.
     Failed,
     /// The run or one of its steps was cancelled.
     Cancelled,
@@ -143,6 +143,11 @@ impl WorkflowService<'_> {
         if let Some(step) = recalled.steps.iter_mut().find(is_first) {
             step.ended.cause = self.cause_of(&rows.first)?;
         }
+        for step in recalled.steps.iter_mut().filter(|step| step.ended.status != Status::Succeeded) {
+            if let Some(row) = rows.last.get(&step.ended.task) {
+                step.ended.workflow = self.recalled_workflow(row, None).await?;
+            }
+        }
         let committed = self.execute(caller, Intent::Shared(Request::RetryRun(Box::new(recalled)))).await?;
         let first = self.task_service().recorded_execution(caller, committed.index, id).await?;
         self.run_view(first)
@@ -162,6 +167,13 @@ impl WorkflowService<'_> {
         }
         let Some(first) = self.deps.read_models.execution(tenant, row.run())? else { return Ok(None) };
         self.recalled(&self.rows_of_run(first)?, as_of).map(Some)
+    }
+
+    /// The skip of a step of a chain; `None` for other executions, and while the cluster's format cannot hold it.
+    pub(crate) fn recalled_skip(self, row: &ExecutionRow, is_forced: bool) -> Option<RecalledSkip> {
+        let reason = row.skip_reason().filter(|_| matches!(row.occurrence, Occurrence::After { .. }))?;
+        let is_supported = self.deps.machine.read(Replica::format) >= RUN_ORIGINS_SINCE;
+        is_supported.then(|| RecalledSkip { reason: reason.clone(), is_forced })
     }
 
     /// Reconstructs the predecessor results of an execution that joins several chains: each predecessor's
@@ -209,7 +221,7 @@ impl WorkflowService<'_> {
         let mut query = ExecutionQuery { run: Some(first.id), ..ExecutionQuery::newest(PAGE) };
         loop {
             let page = self.deps.read_models.executions(first.tenant, &query)?;
-            for row in page.items {
+            for row in page.items.into_iter().filter(|row| !row.id.is_step()) {
                 // Keep the newest execution of the latest round.
                 match last.get(&row.task) {
                     Some(known) if round(known) >= round(&row) => {}
@@ -230,9 +242,12 @@ impl WorkflowService<'_> {
 
     fn status_of(self, rows: &RunExecutions) -> RunStatus {
         let some = |is: fn(Status) -> bool| rows.last.values().any(|row| is(row.status));
+        let is_dropped = |row: &Arc<ExecutionRow>| {
+            self.recalled_skip(row, false).is_some_and(|skip| skip.reason.drops_work())
+        };
         if self.is_open(rows) {
             RunStatus::Running
-        } else if some(Status::is_failure) {
+        } else if some(Status::is_failure) || rows.last.values().any(is_dropped) {
             RunStatus::Failed
         } else if rows.first.run_cancelled || some(|status| status == Status::Cancelled) {
             RunStatus::Cancelled
@@ -283,7 +298,7 @@ impl WorkflowService<'_> {
         let first = &rows.first;
         let wanted = self.needed_results(rows)?;
         let step = |row: &Arc<ExecutionRow>| RecalledStep {
-            ended: reopening(row, as_of),
+            ended: Reopening { skip: self.recalled_skip(row, false), ..reopening(row, as_of) },
             result: row.result.clone().filter(|_| wanted.contains(&row.task)),
         };
         Ok(RecalledRun {

@@ -9,11 +9,12 @@
 
 mod condition;
 mod graph;
+mod joins;
 mod runs;
 mod steps;
 mod workflows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -23,15 +24,19 @@ pub(super) use workflows::Workflows;
 pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
-use crate::event::RunEvent;
-use crate::execution::state::Occurrence;
-use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::event::{RunEvent, RunOrigin};
+use crate::execution::state::{Execution, Occurrence, Status};
+use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::record::Record;
 use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use runs::DueStep;
 
 pub use crate::released::in_replica_chains::*;
+
+/// The format version from which runs know their origin, and a retry knows why a step was skipped.
+pub const RUN_ORIGINS_SINCE: u8 = 19;
 
 /// All chains and their open runs.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +48,8 @@ pub struct Chains {
     uncounted: BTreeMap<(TenantId, TaskId), BTreeMap<TaskId, StepOutcome>>,
     /// Steps that are to be started or skipped.
     due: BTreeMap<(Occurrence, TaskId), DueStep>,
+    /// The runs that belong to backfills: an index that is rebuilt from `runs`.
+    backfilled: BTreeSet<(CommandId, ExecutionId)>,
 }
 
 /// The part that a snapshot stores; the graph is rebuilt from the tasks.
@@ -66,6 +73,23 @@ impl Chains {
         self.runs.get(&run)
     }
 
+    /// The runs of a backfill whose first execution has ended at least once.
+    pub(super) fn runs_of_backfill(&self, backfill: CommandId) -> impl Iterator<Item = ExecutionId> {
+        let range = (backfill, ExecutionId(0))..=(backfill, ExecutionId(u128::MAX));
+        self.backfilled.range(range).map(|(_, run)| *run)
+    }
+
+    /// How the run of a step began; `None` for other occurrences.
+    pub(super) fn origin_of(&self, occurrence: Occurrence) -> Option<RunOrigin> {
+        let Occurrence::After { run, .. } = occurrence else { return None };
+        self.runs.get(&run)?.origin
+    }
+
+    /// Whether an occurrence is a step of a run of a backfill.
+    pub(super) fn is_backfill_step(&self, occurrence: Occurrence) -> bool {
+        self.origin_of(occurrence).is_some_and(|origin| origin.backfill().is_some())
+    }
+
     /// Whether due steps are left over from an earlier command.
     pub(super) fn left_over(&self) -> bool {
         !self.due.is_empty()
@@ -80,6 +104,7 @@ impl Chains {
     /// Forgets the runs of a tenant that has no tasks any more.
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.runs.retain(|_, run| run.tenant != tenant);
+        self.backfilled.retain(|(_, run)| self.runs.contains_key(run));
         self.uncounted.retain(|(owner, _), _| *owner != tenant);
         self.due.retain(|_, step| step.tenant != tenant);
     }
@@ -93,7 +118,9 @@ impl Chains {
         for task in tasks.filter(|task| task.rules.after.is_some()) {
             graph.link(task.tenant, task.id, task.rules.after.as_ref());
         }
-        Self { graph, runs: snapshot.runs, uncounted: snapshot.uncounted, due: snapshot.due }
+        let backfilled =
+            snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect();
+        Self { graph, runs: snapshot.runs, uncounted: snapshot.uncounted, due: snapshot.due, backfilled }
     }
 
     /// The outcomes that triggered an execution, as JSON text; `None` if they are no longer known.
@@ -125,6 +152,26 @@ impl Replica {
     #[must_use]
     pub fn chains(&self) -> &Chains {
         &self.chains
+    }
+
+    /// Passes the end of an execution on to its run and its successors.
+    pub(super) fn end_in_chain(
+        &mut self,
+        open: &Execution,
+        status: Status,
+        result: Option<&Sealed>,
+        sequence: u64,
+    ) {
+        if !self.chains.graph.is_awaited(open.tenant, open.task) && self.chains.run(open.run()).is_none() {
+            return;
+        }
+        // An execution that was retried outside a run may have had steps in the same round before. With the same
+        // scheduled time, new steps would get their IDs.
+        let is_first_end = open.run() == open.id && !self.reopened.contains_key(&open.id);
+        let own = RunOrigin { occurrence: open.occurrence, scheduled_at: open.scheduled_at };
+        let own = (self.format >= RUN_ORIGINS_SINCE && is_first_end).then_some(own);
+        self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
+        self.chains.ended(open, own, status, result, sequence);
     }
 
     pub(super) fn evolve_chain(&mut self, record: &Record, run_event: &RunEvent) {

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Chains;
 use super::condition::{Unmet, verdict};
-use crate::event::{EndedStep, RunEvent, SkipReason};
+use crate::codec::Since;
+use crate::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
@@ -31,6 +32,9 @@ pub struct Run {
     pub(super) steps: BTreeMap<TaskId, RunStep>,
     /// The outcomes that triggered its first execution.
     causes: BTreeMap<TaskId, StepOutcome>,
+    /// How it began, from the end of its first execution on.
+    #[serde(with = "Since::<19>")]
+    pub(super) origin: Option<RunOrigin>,
 }
 
 /// One task of a run.
@@ -84,6 +88,7 @@ impl Run {
             open: BTreeSet::new(),
             steps: BTreeMap::new(),
             causes: BTreeMap::new(),
+            origin: None,
         }
     }
 
@@ -163,9 +168,10 @@ impl Chains {
     }
 
     /// Handles the end of an execution; `sequence` is that of its record.
-    pub(in crate::replica) fn ended(
+    pub(super) fn ended(
         &mut self,
         open: &Execution,
+        origin: Option<RunOrigin>,
         status: Status,
         result: Option<&Sealed>,
         sequence: u64,
@@ -174,14 +180,18 @@ impl Chains {
         let task = open.task;
         let id = open.run();
         let awaited = self.graph.is_awaited(tenant, task);
-        if !awaited && !self.runs.contains_key(&id) {
-            return;
-        }
         let run = self.runs.entry(id).or_insert_with(|| Run::new(tenant, task, open.correlation()));
         run.open.remove(&open.id);
         let end = StepOutcome { execution: open.id, status, result: result.filter(|_| awaited).cloned() };
         run.steps.insert(task, RunStep { execution: open.id, end: Some(end.clone()) });
+        self.set_origin(id, origin);
         self.report(id, task, &end, sequence);
+    }
+
+    fn set_origin(&mut self, id: ExecutionId, origin: Option<RunOrigin>) {
+        let Some((run, origin)) = self.runs.get_mut(&id).zip(origin) else { return };
+        run.origin = Some(origin);
+        self.backfilled.extend(origin.backfill().map(|backfill| (backfill, id)));
     }
 
     /// Handles a skipped step; `sequence` is that of its record. For successors it counts as ended, neither
@@ -277,7 +287,17 @@ impl Chains {
                 self.forget_due(*id);
                 self.settle(Occurrence::After { run: *id, round: 0 });
             }
-            RunEvent::RunTakenUp { task, run: id, round, correlation_id, recalled, dropped, reopened } => {
+            RunEvent::RunTakenUp {
+                task,
+                run: id,
+                round,
+                correlation_id,
+                recalled,
+                dropped,
+                reopened,
+                origin,
+                ..
+            } => {
                 let run =
                     self.runs.entry(*id).or_insert_with(|| Run::new(tenant, *task, correlation_id.clone()));
                 run.round = *round;
@@ -293,6 +313,7 @@ impl Chains {
                 for (task, execution) in reopened {
                     run.steps.insert(*task, RunStep { execution: *execution, end: None });
                 }
+                self.set_origin(*id, origin.as_deref().copied());
                 self.forget_due(*id);
                 for member in self.graph.members(tenant, *task) {
                     self.evaluate_step(*id, member);
@@ -322,7 +343,8 @@ impl Chains {
         let Occurrence::After { run: id, .. } = occurrence else { return };
         let over = self.runs.get(&id).is_some_and(|run| run.open.is_empty());
         if over && self.due_of(id).next().is_none() {
-            self.runs.remove(&id);
+            let backfill = self.runs.remove(&id).and_then(|run| run.origin?.backfill());
+            backfill.into_iter().for_each(|backfill| _ = self.backfilled.remove(&(backfill, id)));
         }
     }
 }

@@ -3,17 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Chains;
+use super::{Chains, RUN_ORIGINS_SINCE};
+use crate::codec::Since;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
-use crate::event::{EndedStep, Event, RunEvent};
+use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::{CHAIN_TASKS_MAX, STEPS_PER_COMMAND_MAX};
+use crate::limits::{CHAIN_TASKS_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
+use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
+use crate::task::definition::Overlap;
 use crate::task::rules::Rules;
+use crate::task::state::Task;
 
 impl ApplyContext<'_> {
     /// Rejects dependencies on missing tasks, cycles, and chains that exceed the limits.
@@ -42,17 +46,63 @@ impl ApplyContext<'_> {
     /// Starts or skips the steps that are due, up to the bound.
     pub(in crate::replica) fn follow(&mut self) {
         self.follow_workflows();
+        self.follow_chains();
+        self.continue_backfills();
+    }
+
+    fn follow_chains(&mut self) {
         for _ in 0..STEPS_PER_COMMAND_MAX {
             let Some(((occurrence, task), due)) = self.replica.chains.due.first_key_value() else { return };
             let tenant = due.tenant;
             let occurrence = *occurrence;
             let unmet = due.unmet.clone();
             let Some(current) = self.replica.task(tenant, *task) else { return };
-            let events = task_rules::follow(current, &self.replica.executions, occurrence, unmet, self.at);
-            for event in self.skip_if_blocked(current, events, current.next) {
+            let events = self.start_of_step(current, occurrence, unmet);
+            let events = self.skip_if_blocked(current, events, current.next);
+            // If it replaces executions behind which steps of a backfill wait, their turn has come.
+            let has_backfills = current.activity.open.iter().any(|id| self.is_backfill_step(*id));
+            let replaced =
+                events.iter().filter(|event| has_backfills && matches!(event, Event::TaskCancelled { .. }));
+            let replaced: Vec<Arc<Execution>> = replaced
+                .filter_map(|event| self.replica.executions.get(&event.execution()?).cloned())
+                .collect();
+            for event in events {
                 self.record(tenant, event);
             }
+            replaced.iter().for_each(|ended| self.continue_after(ended));
         }
+    }
+
+    /// Decides a due step. Steps of a backfill wait for earlier executions. Other steps wait for those of a
+    /// backfill, and their overlap policy applies only among themselves.
+    fn start_of_step(&self, task: &Task, occurrence: Occurrence, unmet: Option<SkipReason>) -> Vec<Event> {
+        let (chains, open) = (&self.replica.chains, &self.replica.executions);
+        // A clock correction may have left the run's time in the future.
+        let scheduled_at =
+            chains.origin_of(occurrence).map_or(self.at, |origin| origin.scheduled_at.min(self.at));
+        let is_backfill = chains.is_backfill_step(occurrence);
+        let meets_backfill = is_backfill || task.activity.open.iter().any(|id| self.is_backfill_step(*id));
+        let is_full = task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX;
+        if !meets_backfill || is_full || task.rules.overlap == Overlap::Allow {
+            return task_rules::follow(task, open, occurrence, unmet, scheduled_at);
+        }
+        let mut task = task.clone();
+        if is_backfill {
+            Arc::make_mut(&mut task.rules).overlap = Overlap::QueueAll;
+            return task_rules::follow(&task, open, occurrence, unmet, scheduled_at);
+        }
+        task.activity.change(|activity| activity.open.retain(|id| !self.is_backfill_step(*id)));
+        let mut events = task_rules::follow(&task, open, occurrence, unmet, scheduled_at);
+        if let Some(Event::TaskScheduled { held, .. }) = events.last_mut() {
+            *held = true;
+        }
+        events
+    }
+
+    fn is_backfill_step(&self, execution: ExecutionId) -> bool {
+        let Replica { chains, executions, .. } = &*self.replica;
+        !chains.backfilled.is_empty()
+            && executions.get(&execution).is_some_and(|open| chains.is_backfill_step(open.occurrence))
     }
 
     pub(in crate::replica) fn cancel_run(&mut self, id: ExecutionId) -> Result<Accepted, Rejection> {
@@ -85,7 +135,7 @@ impl ApplyContext<'_> {
     }
 
     /// Retries an ended run: the first failed step on each path is reopened, and later steps are decided
-    /// again.
+    /// again. So is a step that was dropped, because reopening it would bypass its overlap policy.
     pub(in crate::replica) fn retry_run(&mut self, recalled: &RecalledRun) -> Result<Accepted, Rejection> {
         check_limit("steps of one run", recalled.steps.len(), CHAIN_TASKS_MAX)?;
         let id = recalled.run;
@@ -96,20 +146,26 @@ impl ApplyContext<'_> {
         let retried = |status: Status| status.is_failure() || status == Status::Cancelled;
         let ended = recalled.steps.iter().map(|step| &step.ended).filter(|ended| retried(ended.status));
         let unsuccessful: Vec<&Reopening> = ended.collect();
-        if unsuccessful.is_empty() && !recalled.cancelled {
+        let is_dropped =
+            |ended: &&Reopening| ended.skip.as_ref().is_some_and(|skip| skip.reason.drops_work());
+        let dropped = recalled.steps.iter().map(|step| &step.ended).filter(is_dropped);
+        let mut dropped: Vec<TaskId> = dropped.map(|ended| ended.task).collect();
+        if unsuccessful.is_empty() && dropped.is_empty() && !recalled.cancelled {
             return Err(Rejection::NothingToRetry);
         }
         let graph = &self.replica.chains.graph;
-        let behind = graph.followers(self.tenant, unsuccessful.iter().map(|ended| ended.task));
+        dropped.retain(|task| graph.after(self.tenant, *task).is_some());
+        let causes = unsuccessful.iter().map(|ended| ended.task).chain(dropped.iter().copied());
+        let behind = graph.followers(self.tenant, causes);
         let first = unsuccessful.into_iter().filter(|ended| !behind.contains(&ended.task));
         let first: Vec<&Reopening> =
             first.filter(|ended| self.replica.task(self.tenant, ended.task).is_some()).collect();
-        if first.is_empty() && !recalled.cancelled {
+        if first.is_empty() && dropped.is_empty() && !recalled.cancelled {
             return Err(Rejection::NoSuchTask);
         }
         first.iter().try_for_each(|ended| self.require_enabled_owner(ended.task))?;
         first.iter().try_for_each(|ended| self.resumed_workflow(ended).map(drop))?;
-        self.resume_run(id, Some(recalled), &first);
+        self.resume_run(id, Some(recalled), &first, &dropped);
         Ok(Accepted::Done)
     }
 
@@ -138,8 +194,15 @@ impl ApplyContext<'_> {
             Some(execution) if execution != reopening.execution => Err(Rejection::Superseded { execution }),
             // The run was retried from an earlier step and will decide this one again.
             None if follows && self.replica.chains.runs.contains_key(&id) => Err(Rejection::RunOpen),
+            _ if reopening
+                .skip
+                .as_ref()
+                .is_some_and(|skip| skip.reason.is_condition() && !skip.is_forced) =>
+            {
+                Err(Rejection::ConditionNotMet { since: Since })
+            }
             _ => {
-                self.resume_run(id, reopening.run.as_deref(), &[reopening]);
+                self.resume_run(id, reopening.run.as_deref(), &[reopening], &[]);
                 Ok(true)
             }
         }
@@ -161,11 +224,24 @@ impl ApplyContext<'_> {
         if since(&recalled.run) || ends.into_iter().any(since) { Err(Rejection::Outdated) } else { Ok(()) }
     }
 
-    fn resume_run(&mut self, id: ExecutionId, recalled: Option<&RecalledRun>, first: &[&Reopening]) {
+    /// Reopens `first`, and has the steps `again` and the unsuccessful ones after both decided again.
+    fn resume_run(
+        &mut self,
+        id: ExecutionId,
+        recalled: Option<&RecalledRun>,
+        first: &[&Reopening],
+        again: &[TaskId],
+    ) {
         let chains = &self.replica.chains;
         let Some(retried_run) = RetriedRun::of(chains, id, recalled) else { return };
         let reopened: BTreeSet<TaskId> = first.iter().map(|ended| ended.task).collect();
-        let behind = chains.graph.followers(self.tenant, reopened.iter().copied());
+        let mut behind = chains.graph.followers(self.tenant, reopened.iter().chain(again).copied());
+        behind.extend(again);
+        let is_forced =
+            |ended: &&&Reopening| ended.skip.as_ref().is_some_and(|skip| skip.reason.is_condition());
+        let forced = first.iter().find(is_forced);
+        let forced =
+            forced.map(|ended| Box::new(ForcedStep { execution: ended.execution, by: self.owner() }));
         let is_decided_again = |task: &TaskId| {
             let ended = retried_run.ends.get(task).copied().flatten();
             ended.is_some_and(|status| status != Status::Succeeded) && !reopened.contains(task)
@@ -178,6 +254,8 @@ impl ApplyContext<'_> {
             recalled: retried_run.recalled.clone(),
             dropped: behind.into_iter().filter(is_decided_again).collect(),
             reopened: first.iter().map(|ended| (ended.task, ended.execution)).collect(),
+            origin: retried_run.origin.filter(|_| self.replica.format >= RUN_ORIGINS_SINCE).map(Box::new),
+            forced,
         });
         self.record(self.tenant, event);
         for ended in first {
@@ -193,6 +271,7 @@ struct RetriedRun {
     correlation_id: Arc<str>,
     ends: BTreeMap<TaskId, Option<Status>>,
     recalled: Vec<EndedStep>,
+    origin: Option<RunOrigin>,
 }
 
 impl RetriedRun {
@@ -205,6 +284,7 @@ impl RetriedRun {
                 correlation_id: run.correlation_id.clone(),
                 ends: ends.collect(),
                 recalled: Vec::new(),
+                origin: run.origin,
             });
         }
         let recalled = recalled?;
@@ -214,7 +294,10 @@ impl RetriedRun {
             status: step.ended.status,
             result: step.result.clone(),
         };
+        let first = recalled.steps.iter().map(|step| &step.ended).find(|ended| ended.execution == id);
         Some(Self {
+            origin: first
+                .map(|first| RunOrigin { occurrence: first.occurrence, scheduled_at: first.scheduled_at }),
             begun_by: recalled.task,
             round: recalled.round,
             correlation_id: recalled.correlation_id.clone(),

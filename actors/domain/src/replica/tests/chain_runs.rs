@@ -31,6 +31,7 @@ impl World {
                         run: None,
                         binding: None,
                         workflow: None,
+                        skip: None,
                     };
                     steps.insert(*task, RecalledStep { ended, result: None });
                 }

@@ -131,6 +131,7 @@ fn a_manual_retry_restarts_the_execution_timeout() {
         run: None,
         binding: None,
         workflow: None,
+        skip: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     world.now += 1_999;

@@ -226,6 +226,7 @@ fn the_payload_is_kept_only_while_an_execution_is_open() {
         run: None,
         binding: None,
         workflow: None,
+        skip: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     through_a_snapshot(&mut world);

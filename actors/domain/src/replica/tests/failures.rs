@@ -187,6 +187,7 @@ fn the_next_attempt_gets_the_items_that_failed_last() {
         run: None,
         binding: None,
         workflow: None,
+        skip: None,
     };
     world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
     assert_eq!(items(&world, id), text("[2]"), "a manual retry keeps the failed items");

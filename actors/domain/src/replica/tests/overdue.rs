@@ -137,6 +137,7 @@ fn a_manual_retry_or_a_later_run_satisfies_a_failure() {
                 run: None,
                 binding: None,
                 workflow: None,
+                skip: None,
             };
             world.client(Request::RetryExecution(Box::new(reopening))).expect("reopened");
         } else {

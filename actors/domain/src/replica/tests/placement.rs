@@ -303,6 +303,7 @@ fn a_manual_retry_is_the_next_attempt_of_an_ended_execution() {
         run: None,
         binding: None,
         workflow: None,
+        skip: None,
     };
     let retry = |reopening: &crate::command::Reopening| Request::RetryExecution(Box::new(reopening.clone()));
     world.client(retry(&reopening)).expect("reopened");
