@@ -217,7 +217,7 @@ pub fn draw_calendar(rng: &mut SimRng, now: Timestamp) -> Calendar {
     Calendar { description: String::new(), mode, timezone: None, days: Vec::new(), windows: vec![window] }
 }
 
-fn overlap(rng: &mut SimRng) -> Overlap {
+pub(crate) fn overlap(rng: &mut SimRng) -> Overlap {
     rng.pick(&[Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::CancelRunning, Overlap::Allow])
 }
 
@@ -228,7 +228,7 @@ fn misfire(rng: &mut SimRng) -> Misfire {
     Misfire { policy, grace, window }
 }
 
-fn retry(rng: &mut SimRng) -> Retry {
+pub(crate) fn retry(rng: &mut SimRng) -> Retry {
     Retry {
         max_attempts: u32::try_from(rng.between(1, 4)).unwrap_or(1),
         initial_delay: Span(rng.between(0, 1_500)),
@@ -264,6 +264,12 @@ pub fn blocking_ms(retry: &Retry) -> u64 {
     attempts * BLOCKING_MS_MAX + attempts.saturating_sub(1) * retry.max_delay.0
 }
 
+/// How long an execution of a definition takes with all of its attempts, in ms.
+pub(crate) fn longest_ms(definition: &Definition) -> u64 {
+    let attempts = u64::from(definition.retry.max_attempts);
+    blocking_ms(&definition.retry) + attempts * Behaviour::of(&definition.action).takes_ms
+}
+
 impl Behaviour {
     /// The behaviour encoded in an action.
     #[must_use]
@@ -272,7 +278,7 @@ impl Behaviour {
             Action::Http(call) => call.body.as_deref(),
             Action::Process(process) => process.stdin.as_deref(),
             Action::Queue { payload, .. } => payload.as_deref(),
-            Action::Builtin { .. } => None,
+            Action::Builtin { .. } | Action::Workflow { .. } => None,
         };
         Self::of_text(text.unwrap_or_default())
     }
@@ -285,7 +291,7 @@ impl Behaviour {
         Self { takes_ms: next(), fails_per_mille: next() }
     }
 
-    fn text(self) -> Option<String> {
+    pub(crate) fn text(self) -> Option<String> {
         Some(format!("{},{}", self.takes_ms, self.fails_per_mille))
     }
 }
@@ -319,7 +325,7 @@ pub(crate) fn call(behaviour: Behaviour) -> Action {
 pub fn is_plain(definition: &Definition) -> bool {
     let behaviour = Behaviour::of(&definition.action);
     matches!(definition.trigger, Trigger::Cron { .. } | Trigger::Interval { .. })
-        && !matches!(definition.action, Action::Queue { .. })
+        && !matches!(definition.action, Action::Queue { .. } | Action::Workflow { .. })
         && behaviour.fails_per_mille == 0
         && Span(behaviour.takes_ms) < definition.timeout
         && definition.overlap == Overlap::Allow

@@ -75,6 +75,24 @@ pub enum ClientRequest {
     Read(TaskId),
     /// Read a task's events.
     ReadEvents(TaskId),
+    /// An action on a run of a workflow.
+    Workflow(WorkflowChange),
+}
+
+/// An action on a run of a workflow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WorkflowChange {
+    /// Retries a run from what failed, or from the named step.
+    Retry(ExecutionId, Option<String>),
+    /// Grants or rejects an approval.
+    Decide {
+        /// The approval.
+        execution: ExecutionId,
+        /// Whether it is granted.
+        is_granted: bool,
+        /// Whether the user who starts runs decides, instead of another.
+        is_requester: bool,
+    },
 }
 
 /// A manual change to admission control.

@@ -20,6 +20,7 @@ pub mod rng;
 pub mod run;
 pub mod trace;
 pub mod watchdog;
+mod workflows;
 pub mod world;
 
 pub use crate::released::in_root::*;

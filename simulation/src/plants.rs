@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 25] = [
+    pub const ALL: [(&str, Self); 30] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -53,6 +53,11 @@ impl Plant {
         ("ignored-quiet-hours", Self::Program(Bug::IgnoredQuietHours)),
         ("fresh-message-ids", Self::Program(Bug::FreshMessageIds)),
         ("ignored-damage", Self::IgnoredDamage),
+        ("early-step", Self::Program(Bug::EarlyStep)),
+        ("bypassed-approval", Self::Program(Bug::BypassedApproval)),
+        ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
+        ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
+        ("repeated-item", Self::Program(Bug::RepeatedItem)),
     ];
 }
 

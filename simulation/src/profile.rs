@@ -28,11 +28,13 @@ pub enum Profile {
     Damage,
     /// All kinds of fault, while failing tasks are reported to receivers that break, too.
     Notifications,
+    /// All kinds of fault, while workflows are run, approved, cancelled and retried.
+    Workflows,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -43,6 +45,7 @@ impl Profile {
         Self::Partition,
         Self::Damage,
         Self::Notifications,
+        Self::Workflows,
     ];
 
     /// Its name.
@@ -59,6 +62,7 @@ impl Profile {
             Self::Partition => "partition",
             Self::Damage => "damage",
             Self::Notifications => "notifications",
+            Self::Workflows => "workflows",
         }
     }
 
@@ -67,6 +71,9 @@ impl Profile {
     pub fn of_seed(seed: u64) -> Self {
         if seed % 16 == 13 {
             return Self::Notifications;
+        }
+        if seed % 16 == 14 {
+            return Self::Workflows;
         }
         [
             Self::Storm,
@@ -113,6 +120,7 @@ impl Profile {
             Self::Calm | Self::Ahead => Settings { fault_gap_ms: 0, ..storm },
             Self::Storm => storm,
             Self::Notifications => Settings { clients: 0, fault_gap_ms: 9_000, ..storm },
+            Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },
             Self::Disk => Settings {
                 faults: FaultWeights {
                     crash: 4,

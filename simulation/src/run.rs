@@ -3,7 +3,7 @@
 use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, notified};
+use crate::invariants::{self, Judgement, notified, workflows};
 use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::trace::TraceDigest;
@@ -67,6 +67,10 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
     if profile == Profile::Notifications {
         violations.extend(notified::violations(&evidence, &received));
         shortfalls.extend(notified::shortfalls(&evidence, &received));
+    }
+    if profile == Profile::Workflows {
+        violations.extend(workflows::violations(&evidence));
+        shortfalls.extend(workflows::shortfalls(&evidence));
     }
     let settled = evidence
         .records

@@ -19,7 +19,11 @@ const LAST: u64 = 500;
 fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let planted = Planted::with(plant).expect("the tests are built with the feature");
     // The drill at the end of a notification run takes as long as the faults of another profile.
-    let active_ms = Some(if profile == Profile::Notifications { 10_000 } else { 60_000 });
+    let active_ms = Some(match profile {
+        Profile::Notifications => 10_000,
+        Profile::Workflows => 20_000,
+        _ => 60_000,
+    });
     let run_seed = |seed, planted| {
         let order = RunOptions { seed, profile, active_ms, planted, spoken: false };
         run(order).expect("a runtime").violations
@@ -181,4 +185,29 @@ fn a_message_in_quiet_hours_is_found() {
 #[test]
 fn a_retry_with_a_new_message_id_is_found() {
     check_found(Plant::Program(Bug::FreshMessageIds), Profile::Notifications, 1, &["same-id"]);
+}
+
+#[test]
+fn a_step_that_starts_before_its_needs_end_is_found() {
+    check_found(Plant::Program(Bug::EarlyStep), Profile::Workflows, 1, &["step-order"]);
+}
+
+#[test]
+fn a_step_that_bypasses_an_approval_is_found() {
+    check_found(Plant::Program(Bug::BypassedApproval), Profile::Workflows, 1, &["approved"]);
+}
+
+#[test]
+fn a_clean_up_that_a_cancellation_skips_is_found() {
+    check_found(Plant::Program(Bug::SkippedCleanUp), Profile::Workflows, 1, &["clean-up"]);
+}
+
+#[test]
+fn a_forgotten_failure_of_a_matrix_item_is_found() {
+    check_found(Plant::Program(Bug::ForgottenItemFailure), Profile::Workflows, 1, &["run-status"]);
+}
+
+#[test]
+fn a_retry_that_repeats_a_successful_item_is_found() {
+    check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }

@@ -57,6 +57,11 @@ fn damage_seeds_pass() {
     check_passes(Profile::Damage);
 }
 
+#[test]
+fn workflow_seeds_pass() {
+    check_passes(Profile::Workflows);
+}
+
 /// A full run, so that it must also meet the coverage minimums.
 #[test]
 fn notification_seeds_pass_and_cover_every_case() {

@@ -11,12 +11,14 @@ use escapement_domain::limits::IDEMPOTENCY_WINDOW;
 use escapement_domain::record::Record;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::schedule::calendar::Calendar;
+use escapement_domain::workflow::WorkflowEvent;
 use escapement_service::ServiceError;
 
 use super::effects::{Effects, effects, unexpected_effect};
 use super::task_history::TaskHistories;
 use crate::evidence::{
     AdmissionChange, ClientRequest, ClientResponse, Evidence, Missing, Operation, OperationOutcome,
+    WorkflowChange,
 };
 use crate::profile::SKEW_MS;
 
@@ -234,9 +236,15 @@ fn check_present(
         (ClientRequest::CancelRun(_) | ClientRequest::RetryRun(_), ClientResponse::Changed) => {
             has(&|event| matches!(event, Event::Chain(_)))
         }
-        (ClientRequest::Retry(asked), ClientResponse::Execution(execution)) => {
-            asked == execution
-                && has(&|event| matches!(event, Event::TaskReopened { execution, .. } if execution == asked))
+        // Retrying a step of a workflow reopens its run.
+        (ClientRequest::Retry(asked), ClientResponse::Execution(reopened)) => {
+            (asked == reopened || asked.is_step())
+                && has(
+                    &|event| matches!(event, Event::TaskReopened { execution, .. } if execution == reopened),
+                )
+        }
+        (ClientRequest::Workflow(change), ClientResponse::Changed) => {
+            !effects.is_empty() || was_decided(checker.evidence, change)
         }
         (ClientRequest::ChangeOccurrence(..), ClientResponse::Changed) => {
             has(&|event| matches!(event, Event::TaskOccurrenceChanged { .. }))
@@ -292,6 +300,15 @@ fn check_present(
     };
     let number = operation.number;
     (!is_present).then(|| format!("operation {number} was acknowledged with {done:?}, but is not in the log"))
+}
+
+/// Whether the log has the requested decision. Repeating it is acknowledged, and changes nothing.
+fn was_decided(evidence: &Evidence, change: &WorkflowChange) -> bool {
+    let WorkflowChange::Decide { execution: asked, is_granted: wanted, .. } = change else { return false };
+    evidence.records.iter().any(|record| {
+        matches!(&record.event, Event::Workflow(WorkflowEvent::ApprovalDecided { execution, is_granted, .. }, _)
+            if (execution, is_granted) == (asked, wanted))
+    })
 }
 
 fn created(event: &Event) -> Option<TaskId> {

@@ -1,6 +1,7 @@
 //! Admission control holds. Pools, limits and a task's `max_concurrent` are never exceeded, and a paused
 //! queue grants nothing. An open breaker allows no calls, and a half-open one allows one at a time. A breaker
 //! opens exactly when its target reaches the failure threshold, and then follows the outcome of its probe.
+//! The run of a workflow holds its claims from its first step to its last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use escapement_domain::task::claims::Claims;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::Timestamp;
 
+use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
@@ -59,7 +61,7 @@ struct TrippedBreaker {
 /// The state derived from the records so far.
 #[derive(Default)]
 struct CapacityModel {
-    tasks: BTreeMap<(TenantId, TaskId), Claimant>,
+    rules: OpenedRules,
     open: BTreeMap<ExecutionId, Claimant>,
     running: BTreeMap<ExecutionId, Claimant>,
     limits: BTreeMap<(TenantId, ConcurrencyLimit), u32>,
@@ -127,18 +129,16 @@ impl CapacityModel {
 
     fn read(&mut self, record: &Record) {
         let tenant = record.header.tenant;
+        let opened = self.rules.follow(&record.event);
         match &record.event {
-            Event::TaskCreated { task, rules, .. } | Event::TaskUpdated { task, rules, .. } => {
+            Event::TaskScheduled { task, execution, .. } | Event::TaskReopened { task, execution, .. } => {
+                let Some(rules) = opened else { return };
                 let queue = match &rules.requirement {
                     Requirement::Queue(queue) => Some(queue.clone()),
                     _ => None,
                 };
                 let claimant = Claimant { tenant, task: *task, queue, claims: rules.claims.clone() };
-                self.tasks.insert((tenant, *task), claimant);
-            }
-            Event::TaskScheduled { task, execution, .. } | Event::TaskReopened { task, execution, .. } => {
-                let claimant = self.tasks.get(&(tenant, *task)).cloned();
-                self.open.extend(claimant.map(|claimant| (*execution, claimant)));
+                self.open.insert(*execution, claimant);
             }
             Event::Placement(placement) => {
                 if is_manual(placement) && record.header.command.is_none() {
@@ -255,7 +255,10 @@ impl CapacityModel {
         }
         let Some(claims) = claims else { return };
         if let Some(limit) = claims.max_concurrent {
-            let beside = self.running.values().filter(|other| (other.tenant, other.task) == (*tenant, *task));
+            let beside = self
+                .running
+                .iter()
+                .filter(|(id, other)| !id.is_step() && (other.tenant, other.task) == (*tenant, *task));
             let running = beside.count();
             if running > limit as usize {
                 self.found.push(format!("with execution {execution}, task {task} has {running} running, above its limit of {limit}"));

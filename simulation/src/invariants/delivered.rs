@@ -124,7 +124,10 @@ fn follow(tasks: &mut BTreeMap<(TenantId, TaskId), Listener>, record: &Record) {
                 Event::TaskPaused { .. } => listener.paused = true,
                 Event::TaskResumed { .. } => listener.paused = false,
                 Event::TaskScheduled { occurrence, .. }
-                    if !matches!(occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. }) =>
+                    if !matches!(
+                        occurrence,
+                        Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Step { .. }
+                    ) =>
                 {
                     listener.runs += 1;
                 }

@@ -1,7 +1,7 @@
 //! Nothing happens twice: one occurrence is one execution, and one grant is one attempt.
 //!
 //! An execution is granted only while it is queued: not while it is held, running or waiting for a retry, and
-//! not after it has ended unless it was reopened.
+//! not after it has ended unless it was reopened. Only a workflow that repeats a step is reopened after a success.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,9 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Delivery;
+use escapement_domain::workflow::WorkflowEvent;
 
+use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
@@ -32,7 +34,9 @@ enum Stage {
 /// The state derived from the records so far.
 #[derive(Default)]
 struct ExecutionModel {
-    deliveries: BTreeMap<(TenantId, TaskId), Delivery>,
+    rules: OpenedRules,
+    /// The run that is about to be reopened from a step.
+    repeated: Option<ExecutionId>,
     occurrences: BTreeSet<(TenantId, TaskId, Occurrence)>,
     executions: BTreeMap<ExecutionId, (Stage, Option<Delivery>)>,
     /// Grants that were reported as never started.
@@ -66,9 +70,10 @@ impl ExecutionModel {
     fn read(&mut self, record: &Record) {
         let tenant = record.header.tenant;
         let event = &record.event;
+        let delivery = self.rules.follow(event).map(|rules| rules.delivery);
         match event {
-            Event::TaskCreated { task, rules, .. } | Event::TaskUpdated { task, rules, .. } => {
-                self.deliveries.insert((tenant, *task), rules.delivery);
+            Event::Workflow(WorkflowEvent::WorkflowResumed { run, from, .. }, _) => {
+                self.repeated = from.map(|_| *run);
             }
             Event::TaskScheduled { task, execution, occurrence, held, .. } => {
                 // A moved occurrence is the occurrence of its instant.
@@ -80,18 +85,18 @@ impl ExecutionModel {
                     self.found.push(format!("{occurrence:?} of task {task} fired twice"));
                 }
                 let stage = if *held { Stage::Held } else { Stage::Queued };
-                if self.open(tenant, *task, *execution, stage).is_some() {
+                if self.open(*execution, stage, delivery).is_some() {
                     self.found.push(format!("execution {execution} was scheduled twice"));
                 }
             }
             // A skipped execution can be reopened manually, like any other that has ended.
-            Event::TaskSkipped { task, execution, .. } => {
-                self.open(tenant, *task, *execution, Stage::Ended { succeeded: false });
+            Event::TaskSkipped { execution, .. } => {
+                self.open(*execution, Stage::Ended { succeeded: false }, None);
             }
-            // A manual retry uses the task's current definition.
-            Event::TaskReopened { task, execution, .. } => {
-                let before = self.open(tenant, *task, *execution, Stage::Queued);
-                if before != Some(Stage::Ended { succeeded: false }) {
+            Event::TaskReopened { execution, .. } => {
+                let before = self.open(*execution, Stage::Queued, delivery);
+                let is_repeated = self.repeated.take() == Some(*execution);
+                if !matches!(before, Some(Stage::Ended { succeeded }) if !succeeded || is_repeated) {
                     self.found.push(format!("execution {execution} was reopened in state {before:?}"));
                 }
             }
@@ -99,14 +104,7 @@ impl ExecutionModel {
         }
     }
 
-    fn open(
-        &mut self,
-        tenant: TenantId,
-        task: TaskId,
-        execution: ExecutionId,
-        stage: Stage,
-    ) -> Option<Stage> {
-        let delivery = self.deliveries.get(&(tenant, task)).copied();
+    fn open(&mut self, execution: ExecutionId, stage: Stage, delivery: Option<Delivery>) -> Option<Stage> {
         self.executions.insert(execution, (stage, delivery)).map(|(before, _)| before)
     }
 
@@ -116,6 +114,8 @@ impl ExecutionModel {
         let Some((stage, delivery)) = self.executions.get_mut(&execution) else { return };
         let before = *stage;
         let is_granted = before == Stage::Granted;
+        // A held step of a workflow, such as an approval, ends without a worker.
+        let may_end = is_granted || before == Stage::Held && execution.is_step();
         let (next, is_legal) = match &record.event {
             Event::TaskReleased { .. } => (Stage::Queued, before == Stage::Held),
             Event::TaskStarted { .. } => (Stage::Granted, before == Stage::Queued),
@@ -132,10 +132,8 @@ impl ExecutionModel {
                 }
                 (Stage::Queued, is_granted)
             }
-            Event::TaskCompleted { .. } => (Stage::Ended { succeeded: true }, is_granted),
-            Event::TaskFailed { .. } | Event::TaskLost { .. } => {
-                (Stage::Ended { succeeded: false }, is_granted)
-            }
+            Event::TaskCompleted { .. } => (Stage::Ended { succeeded: true }, may_end),
+            Event::TaskFailed { .. } | Event::TaskLost { .. } => (Stage::Ended { succeeded: false }, may_end),
             Event::TaskTimedOut { .. } | Event::TaskCancelled { .. } => {
                 (Stage::Ended { succeeded: false }, !matches!(before, Stage::Ended { .. }))
             }

@@ -6,9 +6,10 @@ use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::workflow::WorkflowEvent;
 
 use crate::definitions::{CALENDAR, EVENT, FILTER_FIELD, QUEUE};
-use crate::evidence::{AdmissionChange, ClientRequest, Evidence, Operation};
+use crate::evidence::{AdmissionChange, ClientRequest, Evidence, Operation, WorkflowChange};
 
 /// The records that client commands caused, by correlation id.
 pub(super) type Effects<'a> = BTreeMap<String, Vec<&'a Record>>;
@@ -37,6 +38,7 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
         | Event::BackfillStarted { .. }
         | Event::EventPublished { .. }
         | Event::Chain(_)
+        | Event::Workflow(WorkflowEvent::ApprovalDecided { .. } | WorkflowEvent::WorkflowResumed { .. }, _)
         | Event::BulkCommitted { .. } => !record.header.correlation_id.is_empty(),
         // The scheduler's own events on an execution inherit the correlation id of its requester.
         Event::TaskCancelRequested { .. } | Event::TaskCancelled { .. } => record.header.command.is_some(),
@@ -107,8 +109,19 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
         | (ClientRequest::RetryRun(requested), Event::Chain(RunEvent::RunTakenUp { run, .. })) => {
             requested == run
         }
-        (ClientRequest::Retry(_), Event::TaskReopened { .. } | Event::Chain(RunEvent::RunTakenUp { .. }))
+        (
+            ClientRequest::Retry(_) | ClientRequest::Workflow(WorkflowChange::Retry(..)),
+            Event::TaskReopened { .. }
+            | Event::Chain(RunEvent::RunTakenUp { .. })
+            | Event::Workflow(WorkflowEvent::WorkflowResumed { .. }, _),
+        )
         | (ClientRequest::RetryRun(_), Event::TaskReopened { .. }) => true,
+        (
+            ClientRequest::Workflow(WorkflowChange::Decide {
+                execution: requested, is_granted: wanted, ..
+            }),
+            Event::Workflow(WorkflowEvent::ApprovalDecided { execution, is_granted, .. }, _),
+        ) => (requested, wanted) == (execution, is_granted),
         (
             ClientRequest::ChangeOccurrence(requested, instant, wanted),
             Event::TaskOccurrenceChanged { task, at, change, .. },

@@ -17,7 +17,18 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let witnessed: BTreeMap<_, _> =
         evidence.attempts.iter().map(|attempt| ((attempt.execution, attempt.token), attempt)).collect();
     let mut external = BTreeSet::new();
+    // Runs of workflows and their held steps, such as approvals. They end without a worker, and so without a token.
+    let mut workerless = BTreeSet::new();
     for record in &evidence.records {
+        match &record.event {
+            Event::TaskStarted { execution, holder: Holder::Cluster { .. }, .. } => {
+                workerless.insert(*execution);
+            }
+            Event::TaskScheduled { execution, held: true, .. } if execution.is_step() => {
+                workerless.insert(*execution);
+            }
+            _ => {}
+        }
         if let Event::TaskStarted { execution, holder, .. } = &record.event {
             let token = record.header.sequence;
             if matches!(holder, Holder::Outside { .. }) {
@@ -28,6 +39,9 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
             }
         }
         let Some((execution, ended, wanted)) = accepted(&record.event) else { continue };
+        if ended.token == 0 && workerless.contains(&execution) {
+            continue;
+        }
         if newest.get(&execution) != Some(&ended.token) {
             let newest = newest.get(&execution);
             found.push(format!(

@@ -1,5 +1,6 @@
 //! A dependent step runs only if its condition holds, once per round of a run. A step whose condition is
-//! decided runs or is skipped.
+//! decided runs or is skipped. It has the scheduled time of its run, and only a forced retry overrides its
+//! condition.
 //!
 //! The conditions are recomputed from the definitions and the recorded outcomes. Steps whose chain changed
 //! during the run are checked only for duplicates, and tasks in several chains not at all: the records do not
@@ -13,6 +14,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 
+use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
@@ -38,17 +40,52 @@ struct ChainModel {
     runs: BTreeMap<ExecutionId, Run>,
     executions: BTreeMap<ExecutionId, (TaskId, ExecutionId)>,
     decided: BTreeSet<(ExecutionId, u32, TaskId)>,
+    origins: RunOrigins,
+    /// Steps that were skipped by their condition, and have not been forced.
+    unmet: BTreeSet<ExecutionId>,
     found: Vec<String>,
 }
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut model = ChainModel::default();
-    evidence.records.iter().for_each(|record| model.read(record));
+    for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
+        model.check_time_and_force(record);
+        model.read(record);
+    }
     model.check_undecided();
     model.found
 }
 
 impl ChainModel {
+    fn check_time_and_force(&mut self, record: &Record) {
+        let event = &record.event;
+        if let Event::TaskScheduled { execution, occurrence, scheduled_at, .. }
+        | Event::TaskSkipped { execution, occurrence, scheduled_at, .. } = event
+            && let Some(expected) = self.origins.scheduled_at(*occurrence)
+            && *scheduled_at != expected.min(record.header.at)
+        {
+            self.found
+                .push(format!("step {execution} is scheduled at {scheduled_at}, its run at {expected}"));
+        }
+        match event {
+            Event::TaskSkipped {
+                execution,
+                reason: SkipReason::Unsuccessful { .. } | SkipReason::NoneFailed,
+                ..
+            } if self.origins.is_supported() => drop(self.unmet.insert(*execution)),
+            Event::Chain(RunEvent::RunTakenUp { forced: Some(forced), .. })
+                if forced.by == record.header.actor =>
+            {
+                self.unmet.remove(&forced.execution);
+            }
+            Event::TaskReopened { execution, .. } if self.unmet.contains(execution) => {
+                self.found.push(format!("step {execution} was retried against its condition without force"));
+            }
+            _ => {}
+        }
+        self.origins.follow(event);
+    }
+
     fn read(&mut self, record: &Record) {
         let tenant = record.header.tenant;
         let index = record.header.log_index;

@@ -1,7 +1,8 @@
 //! The recorded reason for every skip, wait and cancellation is true, because operators act on it.
 //!
 //! Each reason is checked against the task's recorded state at that moment, and so is every execution that
-//! ran despite a reason not to. *followed* checks the outcomes that a step waited for.
+//! ran despite a reason not to. *followed* checks the outcomes that a step of a chain waited for, and
+//! `workflows` everything about the steps of workflows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use escapement_domain::task::rules::Timing;
 use escapement_domain::task::trigger::AfterCondition;
 use escapement_domain::timestamp::{Span, Timestamp};
 
+use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
 use super::task_model::{TaskModel, TaskModels};
 use crate::evidence::Evidence;
@@ -36,9 +38,9 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut models = TaskModels::default();
     let mut checker = ReasonChecker::default();
     let mut found = Vec::new();
-    for record in &evidence.records {
+    for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         if let (Some(task), Some(model)) = (record.event.task(), models.of(record))
-            && let Err(why) = checker.check_record(task, model, record)
+            && let Err(why) = checker.check_record(task, model, &models.origins, record)
         {
             found.push(format!("task {task}: {} of {} {why}", record.event.name(), record.header.at));
         }
@@ -71,12 +73,18 @@ impl ReasonChecker {
         self.ended.extend(record.event.task().map(|task| (task, status)));
     }
 
-    fn check_record(&self, id: TaskId, task: &TaskModel, record: &Record) -> Result<(), String> {
+    fn check_record(
+        &self,
+        id: TaskId,
+        task: &TaskModel,
+        origins: &RunOrigins,
+        record: &Record,
+    ) -> Result<(), String> {
         let tenant = record.header.tenant;
         let now = record.header.at;
         match &record.event {
             Event::TaskScheduled { occurrence, scheduled_at, held, .. } => {
-                check_hold(task, *occurrence, *held)?;
+                check_hold(task, origins, *occurrence, *held)?;
                 let deferred_for = match occurrence {
                     Occurrence::Scheduled(instant) => {
                         deferred_age(task, *instant, jitter_of_task(id, task, *instant))
@@ -97,6 +105,10 @@ impl ReasonChecker {
                 self.allowed(tenant, id, task, *instant)
             }
             Event::TaskSkipped { occurrence, scheduled_at, reason, .. } => {
+                let is_overlap = matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull);
+                ensure(!is_overlap || !origins.is_backfill_step(*occurrence), || {
+                    "drops a step of a backfill".into()
+                })?;
                 self.check_skip(task, *occurrence, *scheduled_at, reason, now)
             }
             Event::TaskMissed { first, last, next, .. } => {
@@ -189,7 +201,12 @@ impl ReasonChecker {
                 overlap == Overlap::QueueOne && task.competing().any(|rival| rival.held)
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
-            SkipReason::OwnerDisabled { .. } | SkipReason::QuotaReached { .. } => false,
+            SkipReason::OwnerDisabled { .. }
+            | SkipReason::QuotaReached { .. }
+            | SkipReason::NeedUnsuccessful { .. }
+            | SkipReason::ValuesDiffer { .. }
+            | SkipReason::NotApproved { .. }
+            | SkipReason::RunStopped { .. } => false,
             SkipReason::ByHand => task.manual_changes.get(&scheduled_at) == Some(&Change::Skip),
             SkipReason::Missed => {
                 let moved = matches!(occurrence, Occurrence::Moved(at) if task.manual_changes.get(&at)
@@ -221,18 +238,27 @@ impl ReasonChecker {
 }
 
 /// An execution is held exactly when another of its task is unfinished and the overlap policy says to wait.
-fn check_hold(task: &TaskModel, occurrence: Occurrence, held: bool) -> Result<(), String> {
+/// Steps of chains also wait where a backfill is involved.
+fn check_hold(
+    task: &TaskModel,
+    origins: &RunOrigins,
+    occurrence: Occurrence,
+    held: bool,
+) -> Result<(), String> {
     if matches!(occurrence, Occurrence::Backfill { .. }) {
         return ensure(!held, || "holds a backfill execution".into());
     }
+    let is_step = matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
+    let is_backfill = origins.is_backfill_step(occurrence);
+    let regular = || task.competing().filter(|rival| !is_step || !origins.is_backfill_step(rival.occurrence));
     let rivals = task.competing().count();
     let fits = match task.rules.overlap {
         Overlap::Allow => !held,
-        Overlap::Skip => !held && rivals == 0,
+        Overlap::Skip => held == (rivals > 0) && (is_backfill || regular().next().is_none()),
         // Executions that had not started were already cancelled. Running ones are waited for.
         Overlap::QueueOne | Overlap::QueueAll | Overlap::CancelRunning => held == (rivals > 0),
     };
-    let one_waits = held && task.competing().any(|rival| rival.held);
+    let one_waits = held && !is_backfill && regular().any(|rival| rival.held);
     ensure(fits && !(task.rules.overlap == Overlap::QueueOne && one_waits), || {
         format!("has held = {held} with {rivals} other open executions under {:?}", task.rules.overlap)
     })

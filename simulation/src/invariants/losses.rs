@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::event::{Event, RequeueCause};
 
+use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
@@ -20,22 +21,16 @@ struct Count {
 }
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
-    let mut limits = BTreeMap::new();
+    let mut opened = OpenedRules::default();
     let mut counts = BTreeMap::new();
     let mut is_counted = false;
     let mut found = Vec::new();
     for record in &evidence.records {
-        let tenant = record.header.tenant;
+        if let Some((rules, execution)) = opened.follow(&record.event).zip(record.event.execution()) {
+            counts.insert(execution, Count { losses: 0, limit: rules.max_losses.unwrap_or(DEFAULT_LIMIT) });
+        }
         match &record.event {
             Event::FormatAdopted(format, _) => is_counted = *format >= COUNTED_SINCE,
-            Event::TaskCreated { task, rules, .. } | Event::TaskUpdated { task, rules, .. } => {
-                limits.insert((tenant, *task), rules.max_losses.unwrap_or(DEFAULT_LIMIT));
-            }
-            Event::TaskScheduled { task, execution, .. } | Event::TaskReopened { task, execution, .. } => {
-                if let Some(limit) = limits.get(&(tenant, *task)) {
-                    counts.insert(*execution, Count { losses: 0, limit: *limit });
-                }
-            }
             Event::TaskRequeued {
                 execution,
                 cause: RequeueCause::WorkerLost { .. } | RequeueCause::LeaseExpired { .. },

@@ -27,16 +27,19 @@ mod lost;
 mod matching;
 pub mod monitored;
 pub(crate) mod notified;
+mod opened_rules;
 mod overdue;
 mod overlap;
 mod phantom;
 mod retried;
+mod run_origins;
 mod served;
 #[cfg(test)]
 mod tampering;
 mod task_history;
 mod task_model;
 mod vacuity;
+pub(crate) mod workflows;
 
 use self::task_history::TaskHistories;
 pub use self::vacuity::{fires, shortfalls};

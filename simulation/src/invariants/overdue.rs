@@ -12,6 +12,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
+use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS};
@@ -38,9 +39,13 @@ struct TaskDeadlines {
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut tasks: BTreeMap<_, TaskDeadlines> = BTreeMap::new();
     let mut found = Vec::new();
-    for record in &evidence.records {
+    let mut origins = RunOrigins::default();
+    for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
+        origins.follow(&record.event);
         let Some(task) = record.event.task() else { continue };
-        if let Err(why) = tasks.entry((record.header.tenant, task)).or_default().read(evidence, record) {
+        if let Err(why) =
+            tasks.entry((record.header.tenant, task)).or_default().read(evidence, &origins, record)
+        {
             found.push(format!("task {task}: {} of {} {why}", record.event.name(), record.header.at));
         }
     }
@@ -66,8 +71,13 @@ impl Obligation {
 }
 
 impl TaskDeadlines {
-    fn read(&mut self, evidence: &Evidence, record: &Record) -> Result<(), String> {
+    fn read(&mut self, evidence: &Evidence, origins: &RunOrigins, record: &Record) -> Result<(), String> {
         let recorded = evidence.committed_at(record);
+        // A step of a chain has the scheduled time of its run, but a duration counts from its own start.
+        let start = |occurrence: &Occurrence, scheduled_at: Timestamp| match occurrence {
+            Occurrence::After { .. } => record.header.at,
+            _ => scheduled_at,
+        };
         match &record.event {
             Event::TaskCreated { rules, .. } | Event::TaskUpdated { rules, .. } => {
                 self.deadline = rules.deadline.as_ref().map(|rule| rule.deadline);
@@ -83,21 +93,32 @@ impl TaskDeadlines {
             Event::TaskResumed { .. } => self.paused_until = record.header.at,
             Event::TaskScheduled { execution, occurrence, scheduled_at, .. } => {
                 self.scheduled.insert(*execution, *scheduled_at);
-                if !matches!(occurrence, Occurrence::Backfill { .. }) {
-                    self.expect(*execution, *scheduled_at, recorded, true);
+                if !matches!(occurrence, Occurrence::Backfill { .. })
+                    && !origins.is_backfill_step(*occurrence)
+                {
+                    self.expect(*execution, *scheduled_at, start(occurrence, *scheduled_at), recorded, true);
                 }
             }
             Event::TaskSkipped { execution, occurrence, scheduled_at, reason, .. } => {
                 use SkipReason::{ByHand, Exhausted, Forbidden, NoneFailed, Paused};
                 let is_intended =
                     matches!(reason, Forbidden { .. } | ByHand | Paused | Exhausted | NoneFailed);
-                if !is_intended && !matches!(occurrence, Occurrence::Manual(_)) {
-                    self.expect(*execution, *scheduled_at, recorded, false);
+                if !is_intended
+                    && !matches!(occurrence, Occurrence::Manual(_))
+                    && !origins.is_backfill_step(*occurrence)
+                {
+                    self.expect(*execution, *scheduled_at, start(occurrence, *scheduled_at), recorded, false);
                 }
             }
             Event::TaskMissed { task, first, last, .. } => {
                 for at in [*first, *last] {
-                    self.expect(ExecutionId::of(*task, Occurrence::Scheduled(at), at), at, recorded, false);
+                    self.expect(
+                        ExecutionId::of(*task, Occurrence::Scheduled(at), at),
+                        at,
+                        at,
+                        recorded,
+                        false,
+                    );
                 }
             }
             Event::TaskReopened { execution, scheduled_at, .. } => {
@@ -117,10 +138,17 @@ impl TaskDeadlines {
         Ok(())
     }
 
-    fn expect(&mut self, execution: ExecutionId, scheduled_at: Timestamp, recorded: u64, is_open: bool) {
-        let due = match self.deadline.filter(|_| is_open || scheduled_at > self.paused_until) {
+    fn expect(
+        &mut self,
+        execution: ExecutionId,
+        scheduled_at: Timestamp,
+        start: Timestamp,
+        recorded: u64,
+        is_open: bool,
+    ) {
+        let due = match self.deadline.filter(|_| is_open || start > self.paused_until) {
             None => return,
-            Some(Deadline::After(span)) => Some(scheduled_at.plus(span)),
+            Some(Deadline::After(span)) => Some(start.plus(span)),
             Some(Deadline::TimeOfDay(_)) => None,
         };
         self.pending

@@ -78,11 +78,12 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
     found
 }
 
-/// Only manual starts and backfills may run while a task is paused or has reached `max_runs`.
+/// Only manual starts, backfills and steps of open workflows may run while a task is paused or has reached `max_runs`.
 fn fired_in_a_pause(models: &TaskModels, record: &Record) -> Option<String> {
     let Event::TaskScheduled { task, occurrence, .. } = &record.event else { return None };
-    let is_manual = matches!(occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. });
-    let model = models.of(record).filter(|_| !is_manual)?;
+    let is_exempt =
+        matches!(occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Step { .. });
+    let model = models.of(record).filter(|_| !is_exempt)?;
     (model.paused || model.is_exhausted()).then(|| {
         let paused = model.paused;
         let runs = model.runs;

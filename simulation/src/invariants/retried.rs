@@ -2,20 +2,22 @@
 //! the maximum, on getting every retry, and on the backoff that protects the target.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::task::definition::{Delivery, Retry};
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::timestamp::Timestamp;
 
+use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
 /// An execution's retry state, derived from the records.
-struct RetryState<'a> {
-    rules: &'a Rules,
+struct RetryState {
+    rules: Arc<Rules>,
     /// Attempts granted in total.
     attempts: u32,
     /// Attempts that failed since it was last opened.
@@ -25,38 +27,34 @@ struct RetryState<'a> {
 }
 
 #[derive(Default)]
-struct RetryModel<'a> {
-    rules: BTreeMap<(TenantId, TaskId), &'a Rules>,
-    open: BTreeMap<ExecutionId, RetryState<'a>>,
+struct RetryModel {
+    rules: OpenedRules,
+    open: BTreeMap<ExecutionId, RetryState>,
 }
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut model = RetryModel::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        let tenant = record.header.tenant;
         let event = &record.event;
         let at = record.header.at;
-        if let (Some(execution), Err(why)) = (event.execution(), model.read(tenant, event, at)) {
+        if let (Some(execution), Err(why)) = (event.execution(), model.read(event, at)) {
             found.push(format!("execution {execution}: {} of {at} {why}", event.name()));
         }
     }
     found
 }
 
-impl<'a> RetryModel<'a> {
-    fn read(&mut self, tenant: TenantId, event: &'a Event, now: Timestamp) -> Result<(), String> {
+impl RetryModel {
+    fn read(&mut self, event: &Event, now: Timestamp) -> Result<(), String> {
+        let rules = self.rules.follow(event);
         match event {
-            Event::TaskCreated { task, rules, .. } | Event::TaskUpdated { task, rules, .. } => {
-                self.rules.insert((tenant, *task), rules);
+            Event::TaskScheduled { execution, .. } => {
+                self.open(*execution, rules, 0);
                 Ok(())
             }
-            Event::TaskScheduled { task, execution, .. } => {
-                self.open(tenant, *task, *execution, 0);
-                Ok(())
-            }
-            Event::TaskReopened { task, execution, attempts, .. } => {
-                self.open(tenant, *task, *execution, *attempts);
+            Event::TaskReopened { execution, attempts, .. } => {
+                self.open(*execution, rules, *attempts);
                 Ok(())
             }
             Event::TaskCompleted { execution, .. } | Event::TaskCancelled { execution, .. } => {
@@ -72,14 +70,14 @@ impl<'a> RetryModel<'a> {
         }
     }
 
-    fn open(&mut self, tenant: TenantId, task: TaskId, execution: ExecutionId, attempts: u32) {
-        if let Some(rules) = self.rules.get(&(tenant, task)) {
+    fn open(&mut self, execution: ExecutionId, rules: Option<Arc<Rules>>, attempts: u32) {
+        if let Some(rules) = rules {
             self.open.insert(execution, RetryState { rules, attempts, failures: 0, until: None });
         }
     }
 }
 
-impl RetryState<'_> {
+impl RetryState {
     fn apply(&mut self, event: &Event, now: Timestamp) -> Result<(), String> {
         let limit = self.rules.retry.max_attempts;
         match event {
@@ -136,6 +134,8 @@ impl RetryState<'_> {
             GiveUpCause::ExecutionTimeout => self.rules.execution_timeout.is_some(),
             GiveUpCause::QueueTimeout => self.rules.queue_timeout.is_some(),
             GiveUpCause::NoPing { .. } => false,
+            GiveUpCause::StepFailed { .. } => self.rules.is_workflow(),
+            GiveUpCause::Rejected { .. } => matches!(self.rules.requirement, Requirement::Approval { .. }),
             GiveUpCause::OutcomeUnknown => ended.is_some_and(|ended| self.may_have_been_done(ended)),
         };
         fits.then_some(()).ok_or_else(|| format!("gives up for {cause:?} at failure {failures} of {limit}"))

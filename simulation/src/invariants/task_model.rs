@@ -14,6 +14,8 @@ use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::rules::Rules;
 use escapement_domain::timestamp::Timestamp;
 
+use super::run_origins::RunOrigins;
+
 /// An execution that has not ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenExecution {
@@ -27,6 +29,8 @@ pub(super) struct OpenExecution {
     pub(super) backfill: bool,
     /// The cause of its cancellation request, if any.
     pub(super) stopping: Option<CancelCause>,
+    /// Its trigger.
+    pub(super) occurrence: Occurrence,
 }
 
 /// A task at one moment.
@@ -74,6 +78,8 @@ pub(super) struct TaskModels {
     opened: usize,
     /// The adopted format version.
     format: u8,
+    /// How the runs of chains began.
+    pub(super) origins: RunOrigins,
 }
 
 impl TaskModels {
@@ -82,8 +88,12 @@ impl TaskModels {
         self.tasks.get(&(record.header.tenant, record.event.task()?))
     }
 
-    /// Reads the next record.
+    /// Reads the next record. The steps of a workflow are part of its execution, and do not change the task.
     pub(super) fn follow(&mut self, record: &Record) {
+        if record.event.is_of_step() {
+            return;
+        }
+        self.origins.follow(&record.event);
         if let Event::FormatAdopted(version, _) = &record.event {
             self.format = *version;
         }
@@ -149,8 +159,17 @@ impl TaskModel {
             Event::TaskScheduled { execution, occurrence, held, .. } => {
                 let backfill = matches!(occurrence, Occurrence::Backfill { .. });
                 let alone = !backfill && self.rules.overlap != Overlap::Allow;
-                self.open
-                    .insert(*execution, OpenExecution { turn, held: *held, alone, backfill, stopping: None });
+                self.open.insert(
+                    *execution,
+                    OpenExecution {
+                        turn,
+                        held: *held,
+                        alone,
+                        backfill,
+                        stopping: None,
+                        occurrence: *occurrence,
+                    },
+                );
                 if let Occurrence::Moved(at) = occurrence {
                     self.ran.insert(*at);
                 }
@@ -164,7 +183,14 @@ impl TaskModel {
                 let backfill = matches!(occurrence, Occurrence::Backfill { .. });
                 self.open.insert(
                     *execution,
-                    OpenExecution { turn, held: false, alone: false, backfill, stopping: None },
+                    OpenExecution {
+                        turn,
+                        held: false,
+                        alone: false,
+                        backfill,
+                        stopping: None,
+                        occurrence: *occurrence,
+                    },
                 );
             }
             Event::TaskReleased { execution, .. } => {

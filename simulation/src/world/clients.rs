@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 use super::admission_changes::{self, random_in};
 use super::host::NodeRequest;
-use super::{World, first_eight};
+use super::{World, first_eight, workflow_clients};
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, CALENDAR, EVENT, FILTER_FIELD, POOL, draw, draw_calendar, draw_idle,
     draw_plain, maybe_add_upstream, prolong,
@@ -426,9 +426,10 @@ fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'static, Oper
                 .cancel_execution(&caller, id)
                 .await
                 .map(|row| ClientResponse::Execution(row.id)),
+            // Every other retry is forced. That is derived from the ID, so that it does not shift the seeds.
             ClientRequest::Retry(id) => service
                 .execution_service()
-                .retry_execution(&caller, id)
+                .retry_execution_with(&caller, id, id.0.is_multiple_of(2))
                 .await
                 .map(|row| ClientResponse::Execution(row.id)),
             ClientRequest::CancelRun(id) => {
@@ -461,6 +462,7 @@ fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'static, Oper
                     .map(|published| ClientResponse::Published(published.id))
             }
             ClientRequest::Hold(hold) => admission_changes::apply_change(&service, &caller, hold).await,
+            ClientRequest::Workflow(change) => workflow_clients::apply_change(&service, caller, change).await,
             ClientRequest::Read(id) => match tasks.task(&caller, id).await {
                 Err(ServiceError::NoSuchTask) => Ok(ClientResponse::Absent),
                 seen => seen.map(task),
@@ -502,7 +504,9 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         ServiceError::NoSuchExecution => OperationOutcome::Missing(Missing::Execution),
         ServiceError::NoSuchCalendar { .. } => OperationOutcome::Missing(Missing::Calendar),
         ServiceError::NoSuchRun
+        | ServiceError::Approval(_)
         | ServiceError::NoSuchTenant
+        | ServiceError::NoSuchArtifact { .. }
         | ServiceError::NoTaskNamed { .. }
         | ServiceError::SeveralNamed { .. }
         | ServiceError::Unknown

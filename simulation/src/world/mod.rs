@@ -27,6 +27,7 @@ mod quorum;
 mod storage;
 mod target;
 mod watch;
+mod workflow_clients;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -190,6 +191,10 @@ impl World {
         }
         for number in 0..self.settings.clients {
             tokio::task::spawn_local(clients::run_client(self.clone(), number));
+        }
+        if self.settings.profile == Profile::Workflows {
+            tokio::task::spawn_local(workflow_clients::operate(self.clone()));
+            tokio::task::spawn_local(workflow_clients::approve(self.clone()));
         }
         tokio::task::spawn_local(admission_changes::revert_changes(self.clone()));
         tokio::task::spawn_local(clients::run_quiet_client(self.clone(), self.settings.clients));

@@ -162,6 +162,7 @@ impl Executor for TargetExecutor {
         let context = self.target.context.clone();
         let Behaviour { takes_ms, fails_per_mille } = Behaviour::of(&order.action);
         let (fails, stops) = context.draw(|rng| (rng.per_mille(fails_per_mille), rng.below(STOPS_WITHIN_MS)));
+        let result = crate::workflows::result_of(&order.action, order.execution);
         Box::pin(async move {
             output.write(OutputChunk {
                 at: context.wall(),
@@ -185,7 +186,7 @@ impl Executor for TargetExecutor {
                         AttemptEnd::Failed(AttemptFailure::new("the target says no"))
                     } else {
                         guard.end(Ended::Succeeded);
-                        AttemptEnd::Succeeded { result: None }
+                        AttemptEnd::Succeeded { result }
                     }
                 }
             };

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{Storage, Tree};
 use escapement_actors::projection::{ExecutionQuery, Failure, Projections, dump};
-use escapement_domain::execution::state::{Execution, Stage};
+use escapement_domain::execution::state::{Execution, Occurrence, Stage};
 use escapement_domain::identifier::{NodeId, TaskId, TenantId};
+use escapement_domain::replica::Replica;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::state::{PauseTerms, Phase, Task};
 use escapement_domain::timestamp::Timestamp;
@@ -17,7 +18,7 @@ use futures::FutureExt;
 use super::World;
 use super::clients::{TENANTS, caller};
 use super::host::{Host, NodeHandles};
-use crate::definitions::blocking_ms;
+use crate::definitions::{blocking_ms, longest_ms};
 use crate::profile::{DRAINED_WITHIN_MS, SETTLED_WITHIN_MS};
 
 /// How often the states are compared, in ms.
@@ -72,6 +73,15 @@ fn deadline_of(task: &Task) -> Option<Timestamp> {
     Some(next.plus(jitter_of(task.id, next, task.rules.jitter)))
 }
 
+/// An upper bound on the time that the steps of a task's backfills still take, in ms.
+fn backfill_ms(state: &Replica, task: &Task) -> u64 {
+    let runs = state.backfills_of(task.id).map(|(_, one)| one.left.len() as u64 + u64::from(one.concurrency));
+    let steps =
+        state.chains().graph().members(task.tenant, task.id).into_iter().filter(|step| *step != task.id);
+    let steps = steps.filter_map(|step| state.task(task.tenant, step)?.definition.open_definition().ok());
+    runs.sum::<u64>() * steps.map(|step| longest_ms(&step)).sum::<u64>()
+}
+
 impl World {
     fn members(&self) -> Vec<(NodeId, Option<NodeHandles>)> {
         let hosts = self.hosts.borrow();
@@ -119,13 +129,20 @@ impl World {
         let ledger = self.ledger.borrow();
         let mut lines = BTreeMap::<TaskId, u64>::new();
         for execution in ledger.state().executions().values().filter(|one| one.stage == Stage::Held) {
-            *lines.entry(execution.task).or_default() += blocking_ms(&execution.rules.retry);
+            // A step of a chain may wait because of a backfill, however long its attempts are.
+            let is_step =
+                matches!(execution.occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
+            let own = execution.definition.open_definition().ok().filter(|_| is_step);
+            let own = own.map_or(blocking_ms(&execution.rules.retry), |own| longest_ms(&own));
+            *lines.entry(execution.task).or_default() += own;
         }
+        let backfills: u64 =
+            ledger.state().tasks().iter().map(|task| backfill_ms(ledger.state(), task)).sum();
         // In the worst case, executions that share a pool run one at a time.
         let shares = |one: &&Arc<Execution>| one.rules.claims.is_some();
         let sharing = ledger.state().executions().values().filter(shares);
         let shared: u64 = sharing.map(|one| blocking_ms(&one.rules.retry)).sum();
-        lines.into_values().max().unwrap_or(0) + shared
+        lines.into_values().max().unwrap_or(0) + shared + backfills
     }
 
     /// Describes the unfinished work, if any.

@@ -1,0 +1,75 @@
+//! The rules under which each execution is opened, derived from the definitions in the records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::codec::Since;
+use escapement_domain::event::Event;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::trigger::Trigger;
+use escapement_domain::workflow::{Step, StepWork};
+
+/// Every version of every task.
+#[derive(Default)]
+pub(super) struct OpenedRules {
+    versions: BTreeMap<TaskId, BTreeMap<u32, (Arc<Rules>, Sealed)>>,
+}
+
+impl OpenedRules {
+    /// Reads the next event. Returns the rules of the execution that it opens, if it opens one.
+    pub(super) fn follow(&mut self, event: &Event) -> Option<Arc<Rules>> {
+        match event {
+            Event::TaskCreated { task, rules, definition, .. } => self.add(*task, 1, rules, definition),
+            Event::TaskUpdated { task, version, rules, definition, .. } => {
+                self.add(*task, *version, rules, definition);
+            }
+            Event::TaskScheduled {
+                task, task_version, occurrence: Occurrence::Step { step, .. }, ..
+            } => {
+                let workflow = self.definition(*task, *task_version)?;
+                return Some(Arc::new(of_step(&workflow, workflow.action.steps().get(usize::from(*step))?)));
+            }
+            Event::TaskScheduled { task, task_version, .. }
+            | Event::TaskReopened { task, task_version, .. } => {
+                // Only a retried workflow keeps the definition that it had.
+                let versions = self.versions.get(task)?;
+                let kept = versions.get(task_version).filter(|(rules, _)| rules.is_workflow());
+                return kept.or(versions.values().next_back()).map(|(rules, _)| rules.clone());
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// A version of a task's definition.
+    pub(super) fn definition(&self, task: TaskId, version: u32) -> Option<Definition> {
+        self.versions.get(&task)?.get(&version)?.1.open_definition().ok()
+    }
+
+    fn add(&mut self, task: TaskId, version: u32, rules: &Rules, definition: &Sealed) {
+        self.versions.entry(task).or_default().insert(version, (Arc::new(rules.clone()), definition.clone()));
+    }
+}
+
+/// A step has its own claims, and the workflow's retry policy unless it has one.
+fn of_step(workflow: &Definition, step: &Step) -> Rules {
+    match &step.work {
+        StepWork::Approval(approval) => Rules {
+            requirement: Requirement::Approval { since: Since },
+            execution_timeout: approval.expires,
+            claims: None,
+            ..Rules::of(workflow)
+        },
+        StepWork::Action(action) => Rules::of(&Definition {
+            retry: step.retry.unwrap_or(workflow.retry),
+            max_losses: if step.retry.is_some() { step.max_losses } else { workflow.max_losses },
+            delivery: workflow.delivery,
+            resources: step.resources.clone(),
+            ..Definition::new("step", Trigger::Manual, action.clone())
+        }),
+    }
+}

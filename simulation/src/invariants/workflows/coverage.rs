@@ -1,0 +1,42 @@
+//! The cases that a simulation of workflows must contain to be conclusive.
+
+use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::execution::state::Holder;
+use escapement_domain::workflow::WorkflowEvent;
+
+use crate::evidence::Evidence;
+
+type Case = (&'static str, usize, fn(&Event) -> bool);
+
+/// Each case, and how often it must occur.
+const CASES: [Case; 8] = [
+    ("runs", 30, |event| matches!(event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. })),
+    ("matrices", 10, |event| matches!(event, Event::Workflow(WorkflowEvent::MatrixExpanded { .. }, _))),
+    ("granted approvals", 1, |event| {
+        matches!(event, Event::Workflow(WorkflowEvent::ApprovalDecided { is_granted: true, .. }, _))
+    }),
+    ("steps without approval", 1, |event| {
+        matches!(event, Event::TaskSkipped { reason: SkipReason::NotApproved { .. }, .. })
+    }),
+    ("steps of stopped runs", 1, |event| {
+        matches!(event, Event::TaskSkipped { reason: SkipReason::RunStopped { .. }, .. })
+    }),
+    ("steps after a failure", 1, |event| {
+        matches!(event, Event::TaskSkipped { reason: SkipReason::NeedUnsuccessful { .. }, .. })
+    }),
+    ("retries of runs", 1, |event| {
+        matches!(event, Event::Workflow(WorkflowEvent::WorkflowResumed { from: None, .. }, _))
+    }),
+    ("retries from a step", 1, |event| {
+        matches!(event, Event::Workflow(WorkflowEvent::WorkflowResumed { from: Some(_), .. }, _))
+    }),
+];
+
+/// The coverage minimums that the simulation missed.
+pub(crate) fn shortfalls(evidence: &Evidence) -> Vec<String> {
+    let missed = CASES.into_iter().filter_map(|(what, floor, is_case)| {
+        let found = evidence.records.iter().filter(|record| is_case(&record.event)).count();
+        (found < floor).then(|| format!("only {found} {what}, minimum {floor}"))
+    });
+    missed.collect()
+}

@@ -1,0 +1,215 @@
+//! A run of a workflow as the manual describes it: the status of each step, what a step must do next, and what a
+//! retry keeps.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::event::SkipReason;
+use escapement_domain::execution::state::{CancelCause, Status};
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::json::Json;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::{Axis, RetryFrom, Step, When};
+
+/// One run, over all of its retries.
+pub(super) struct RunModel {
+    pub(super) task: TaskId,
+    pub(super) version: u32,
+    definition: Definition,
+    pub(super) scheduled_at: Timestamp,
+    /// Its current or last attempt; 0 before the first.
+    pub(super) round: u32,
+    pub(super) is_running: bool,
+    /// Why it is being cancelled.
+    pub(super) stopped: Option<CancelCause>,
+    pub(super) is_deleted: bool,
+    /// Who started or retried it.
+    pub(super) requesters: Vec<Arc<str>>,
+    forced: Option<usize>,
+    pub(super) steps: Vec<StepModel>,
+}
+
+/// What counts of a step, from this round or an earlier one.
+#[derive(Clone, Default)]
+pub(super) struct StepModel {
+    /// The status of its own execution and of its items, `None` while they are open.
+    pub(super) executions: BTreeMap<Option<u32>, Option<Status>>,
+    /// The number of items, once its matrix is expanded.
+    pub(super) total: Option<u32>,
+    /// Its last result as JSON text.
+    pub(super) result: Option<String>,
+    /// Whether it was skipped because the run was stopped.
+    pub(super) was_stopped: bool,
+    /// Its executions whose cancellation has been checked.
+    pub(super) stopping: Vec<ExecutionId>,
+    /// Its status at the end of the round that decided it.
+    settled: Option<Status>,
+}
+
+/// What must happen to an undecided step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expected {
+    Wait,
+    Start,
+    RunStopped,
+    NotApproved,
+    WhenUnmet,
+    IfUnmet,
+}
+
+impl Expected {
+    pub(super) fn allows(self, reason: &SkipReason) -> bool {
+        matches!(
+            (self, reason),
+            (Self::RunStopped, SkipReason::RunStopped { .. })
+                | (Self::NotApproved, SkipReason::NotApproved { .. })
+                | (Self::WhenUnmet, SkipReason::NeedUnsuccessful { .. } | SkipReason::NoneFailed)
+                | (Self::IfUnmet, SkipReason::ValuesDiffer { .. })
+        )
+    }
+}
+
+impl RunModel {
+    pub(super) fn new(task: TaskId, version: u32, definition: Definition, scheduled_at: Timestamp) -> Self {
+        Self {
+            task,
+            version,
+            steps: vec![StepModel::default(); definition.action.steps().len()],
+            definition,
+            scheduled_at,
+            round: 0,
+            is_running: false,
+            stopped: None,
+            is_deleted: false,
+            requesters: Vec::new(),
+            forced: None,
+        }
+    }
+
+    pub(super) fn step(&self, step: usize) -> &Step {
+        &self.definition.action.steps()[step]
+    }
+
+    fn needs(&self, step: usize) -> impl Iterator<Item = usize> {
+        (0..step).filter(move |earlier| self.step(step).needs.contains(&self.step(*earlier).name))
+    }
+
+    pub(super) fn start(&mut self, round: u32) {
+        (self.round, self.is_running, self.stopped) = (round, true, None);
+    }
+
+    /// Ends the round. For a retry, a step that the stop prevented counts as cancelled.
+    pub(super) fn finish(&mut self) {
+        for step in 0..self.steps.len() {
+            let status =
+                if self.steps[step].was_stopped { Some(Status::Cancelled) } else { self.status(step) };
+            self.steps[step].settled = status;
+        }
+        self.is_running = false;
+    }
+
+    /// Forgets what a retry repeats: the chosen step or else the unsuccessful ones, and all that follow them.
+    pub(super) fn retry(&mut self, from: Option<RetryFrom>) {
+        let chosen = from.map(|from| usize::from(from.step));
+        self.forced = chosen.filter(|_| from.is_some_and(|from| from.is_forced));
+        for step in 0..self.steps.len() {
+            let starts_over =
+                chosen == Some(step) || self.needs(step).any(|need| self.steps[need].settled.is_none());
+            let model = &mut self.steps[step];
+            if starts_over {
+                *model = StepModel::default();
+            } else if chosen.is_none() && !matches!(model.settled, Some(Status::Succeeded | Status::Skipped))
+            {
+                let mut executions = std::mem::take(&mut model.executions);
+                executions.retain(|item, status| item.is_some() && *status == Some(Status::Succeeded));
+                *model = StepModel { executions, ..StepModel::default() };
+            }
+        }
+    }
+
+    pub(super) fn is_decided(&self, step: usize) -> bool {
+        let model = &self.steps[step];
+        model.settled.is_some() || model.total.is_some() || model.executions.contains_key(&None)
+    }
+
+    /// Whether the stop of the run applies to a step.
+    pub(super) fn stops(&self, step: usize) -> bool {
+        let cleans_up = self.step(step).when == When::Always && self.step(step).approval().is_none();
+        self.is_deleted || self.stopped.is_some() && !cleans_up
+    }
+
+    /// How a step ended, if it did.
+    pub(super) fn status(&self, step: usize) -> Option<Status> {
+        let model = &self.steps[step];
+        if let Some(status) = model.settled.map(Some).or_else(|| model.executions.get(&None).copied()) {
+            return status;
+        }
+        let items: Vec<Status> = model.executions.values().copied().collect::<Option<_>>()?;
+        let is_complete = items.len() >= model.total? as usize;
+        (is_complete || self.stops(step)).then(|| {
+            if items.iter().any(|status| status.is_failure()) {
+                Status::Failed
+            } else if !is_complete || items.contains(&Status::Cancelled) {
+                Status::Cancelled
+            } else {
+                Status::Succeeded
+            }
+        })
+    }
+
+    fn lacks_approval(&self, step: usize) -> bool {
+        self.needs(step).any(|need| {
+            let is_ungranted =
+                self.step(need).approval().is_some() && self.status(need) != Some(Status::Succeeded);
+            is_ungranted || self.lacks_approval(need)
+        })
+    }
+
+    pub(super) fn expected(&self, step: usize) -> Expected {
+        let Some(needs) = self.needs(step).map(|need| self.status(need)).collect::<Option<Vec<_>>>() else {
+            return Expected::Wait;
+        };
+        let when_holds = match self.step(step).when {
+            When::Succeeded => needs.iter().all(|status| *status == Status::Succeeded),
+            When::Failed => needs.iter().any(|status| status.is_failure()),
+            When::Always => true,
+        };
+        let differs = |(pointer, value): (&String, &String)| self.value(pointer) != Json::parse(value);
+        if self.stops(step) {
+            Expected::RunStopped
+        } else if self.lacks_approval(step) {
+            Expected::NotApproved
+        } else if self.forced == Some(step) {
+            Expected::Start
+        } else if !when_holds {
+            Expected::WhenUnmet
+        } else if self.step(step).condition.iter().any(differs) {
+            Expected::IfUnmet
+        } else {
+            Expected::Start
+        }
+    }
+
+    /// The number of items that a step's matrix must have.
+    pub(super) fn items_of(&self, step: usize) -> Option<u32> {
+        let length = |axis: &Axis| {
+            let values = match axis {
+                Axis::Values(text) => Json::parse(text),
+                Axis::From(pointer) => self.value(pointer),
+            };
+            if let Json::List(values) = values? { u32::try_from(values.len()).ok() } else { None }
+        };
+        self.step(step).matrix.values().map(length).product()
+    }
+
+    /// The value at a pointer into a parameter, or into the result of a step without a matrix.
+    fn value(&self, pointer: &str) -> Option<Json> {
+        if let Some(name) = pointer.strip_prefix("/parameters/") {
+            return Json::parse(self.definition.parameters.get(name)?.default.as_ref()?);
+        }
+        let (name, rest) = pointer.strip_prefix("/steps/")?.split_once("/result")?;
+        let step = self.definition.action.steps().iter().position(|step| step.name == name)?;
+        Json::parse(self.steps[step].result.as_ref()?)?.at(rest).cloned()
+    }
+}

@@ -1,0 +1,149 @@
+//! The clients of the profile `workflows`: an operator who runs, changes, cancels and retries workflows, and an
+//! approver.
+
+use std::rc::Rc;
+
+use escapement_domain::event::Event;
+use escapement_domain::execution::state::Execution;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::task::rules::Requirement;
+use escapement_service::workflows::approval_input::DecisionInput;
+use escapement_service::{Caller, Service, ServiceError};
+
+use super::World;
+use super::clients::TENANTS;
+use crate::definitions::POOL;
+use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
+use crate::rng::SimRng;
+use crate::workflows::{STEP_POOL, STEPS_MAX, draw, release, step_name};
+
+/// Their tenant, which has no other clients in this profile.
+const TENANT: &str = TENANTS[2];
+/// The number of workflows. The first is the fixed release, which is never changed.
+const TASKS: usize = 5;
+/// The mean pause between two requests of a client, in ms.
+const PAUSE_MS: u64 = 200;
+/// How many of the latest records are searched for something to retry.
+const RECENT_RECORDS: usize = 300;
+
+/// Runs the operator until the world heals.
+pub(super) async fn operate(world: Rc<World>) {
+    for (pool, capacity) in [(POOL, 2), (STEP_POOL, 2)] {
+        let put =
+            ClientRequest::Hold(AdmissionChange::PutGate(ConcurrencyLimit::Pool(pool.into()), capacity));
+        while world.healed().is_none()
+            && !matches!(perform(&world, put.clone()).await, OperationOutcome::Done(_))
+        {}
+    }
+    let mut tasks = Vec::new();
+    while world.healed().is_none() {
+        let request = world.context.draw(|rng| world.random_workflow_request(rng, &tasks));
+        match (perform(&world, request.clone()).await, request) {
+            (OperationOutcome::Done(ClientResponse::Tasks(created)), _) => tasks.extend(created),
+            (OperationOutcome::Refused(_), _) => {}
+            (_, ClientRequest::Delete(deleted)) => tasks.retain(|task| *task != deleted),
+            _ => {}
+        }
+    }
+}
+
+/// Decides approvals until the run ends, because some of them never expire.
+pub(super) async fn approve(world: Rc<World>) {
+    while !world.over.get() {
+        let decision = world.context.draw(|rng| {
+            let execution = world
+                .random_open(rng, |open| matches!(open.rules.requirement, Requirement::Approval { .. }))?;
+            let (is_granted, is_requester) = (rng.per_mille(700), rng.per_mille(300));
+            rng.per_mille(500).then_some(WorkflowChange::Decide { execution, is_granted, is_requester })
+        });
+        match decision {
+            Some(decision) => drop(perform(&world, ClientRequest::Workflow(decision)).await),
+            None => world.pause(2 * PAUSE_MS).await,
+        }
+    }
+}
+
+/// Sends a request, and pauses.
+async fn perform(world: &Rc<World>, request: ClientRequest) -> OperationOutcome {
+    let number = world.issue(TENANT, request, None);
+    world.execute(number).await;
+    world.pause(world.context.draw(|rng| rng.between(1, 2 * PAUSE_MS))).await;
+    world.outcome(number)
+}
+
+impl World {
+    fn random_workflow_request(&self, rng: &mut SimRng, tasks: &[TaskId]) -> ClientRequest {
+        let Some((fixed, others)) = tasks.split_first() else {
+            return ClientRequest::Create(vec![release()]);
+        };
+        if tasks.len() < TASKS {
+            return ClientRequest::Create(vec![draw(rng, others)]);
+        }
+        let task = rng.pick(others);
+        let request = match rng.below(40) {
+            0..=7 => None,
+            8..=15 => Some(ClientRequest::Run(task)),
+            16 | 17 => Some(ClientRequest::Update(task, Box::new(draw(rng, others)))),
+            18 => Some(ClientRequest::Delete(task)),
+            19 | 20 => self.random_open(rng, |open| open.rules.is_workflow()).map(ClientRequest::CancelRun),
+            21 | 22 => self.random_open(rng, |open| open.rules.is_workflow()).map(ClientRequest::Cancel),
+            23 | 24 => self.random_open(rng, |open| open.id.is_step()).map(ClientRequest::Cancel),
+            25..=27 => self.random_ended(rng, true, false).map(ClientRequest::Retry),
+            28 => self.random_ended(rng, false, false).map(ClientRequest::Retry),
+            some => {
+                let from = (some < 33).then(|| step_name(rng.index(STEPS_MAX - 2)));
+                let run = self.random_ended(rng, false, from.is_some());
+                run.map(|run| ClientRequest::Workflow(WorkflowChange::Retry(run, from)))
+            }
+        };
+        request.unwrap_or(ClientRequest::Run(*fixed))
+    }
+
+    fn random_open(&self, rng: &mut SimRng, is_wanted: impl Fn(&Execution) -> bool) -> Option<ExecutionId> {
+        let ledger = self.ledger.borrow();
+        let tenant = ledger.state().tenant_number(TENANT)?;
+        let open =
+            ledger.state().executions().values().filter(|open| open.tenant == tenant && is_wanted(open));
+        let open: Vec<ExecutionId> = open.map(|open| open.id).collect();
+        open.get(rng.index(open.len())).copied()
+    }
+
+    /// A step or a run that has ended recently.
+    fn random_ended(&self, rng: &mut SimRng, is_step: bool, may_have_succeeded: bool) -> Option<ExecutionId> {
+        let ledger = self.ledger.borrow();
+        let tenant = ledger.state().tenant_number(TENANT)?;
+        let recent = ledger.records().iter().rev().filter(|record| record.header.tenant == tenant);
+        let ended = recent.take(RECENT_RECORDS).filter_map(|record| match &record.event {
+            Event::TaskCompleted { execution, .. } => may_have_succeeded.then_some(*execution),
+            Event::TaskFailed { execution, .. }
+            | Event::TaskTimedOut { execution, .. }
+            | Event::TaskCancelled { execution, .. }
+            | Event::TaskSkipped { execution, .. } => Some(*execution),
+            _ => None,
+        });
+        let ended: Vec<ExecutionId> = ended.filter(|id| id.is_step() == is_step).collect();
+        ended.get(rng.index(ended.len())).copied()
+    }
+}
+
+/// Calls the service, as the HTTP handlers do.
+pub(super) async fn apply_change(
+    service: &Service,
+    mut caller: Caller,
+    change: WorkflowChange,
+) -> Result<ClientResponse, ServiceError> {
+    match change {
+        WorkflowChange::Retry(run, from) => {
+            service.workflow_service().retry_whole_run(&caller, run, from.as_deref()).await?;
+        }
+        WorkflowChange::Decide { execution, is_granted, is_requester } => {
+            if !is_requester {
+                caller.principal.subject = "approver".into();
+            }
+            let input = DecisionInput::default();
+            service.workflow_service().decide_approval(&caller, execution, is_granted, input).await?;
+        }
+    }
+    Ok(ClientResponse::Changed)
+}
