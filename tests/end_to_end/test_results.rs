@@ -158,7 +158,7 @@ fn every_node_merges_the_steps_and_retries_of_a_run() {
     assert_eq!((&case["step"], &case["matrix"]), (&json!("suite"), &json!({ "failing": "t2" })));
 
     std::fs::write(marker, "").expect("written");
-    api.post(&format!("/api/runs/{id}/retry"), &Value::Null).expect(202);
+    api.post(&format!("/api/runs/{id}/retry"), &json!({})).expect(202);
     await_status(&api, &id, "succeeded");
     for node in cluster.running() {
         let found = tests(&cluster.api(node), &id, "");
