@@ -166,7 +166,7 @@ fn archived_artifacts_are_encrypted_outlive_their_node_and_are_erased_with_their
     run_cli(&api, &["tenant", "delete", "globex", "--yes"], None).expect(0);
     cluster.restart(node);
     until("the node has erased the artifacts", || files(&cluster.data(node)).is_empty());
-    assert_eq!(files(&archive), [archive.join("artifacts/data.key")]);
+    until("only the keys are in the archive", || files(&archive) == [archive.join("artifacts/data.key")]);
 }
 
 #[test]

@@ -117,18 +117,18 @@ async fn matching_files_are_kept_once_with_their_digests() {
     let script = "mkdir -p dist/lib; printf app > dist/app; chmod +x dist/app; : > dist/lib/empty
         head -c 600000 /dev/zero > dist/zeros; printf xml > report.xml; echo > other";
     let action = keeping(&["dist/*", "**/app", "*.xml", "*.png"], script);
-    let finished = scenario.run(ProcessAction { junit: Some("report.xml".into()), ..action }).await;
+    let finished = scenario.run(action).await;
     assert_eq!(finished.end, exit(0));
     let zeros = vec![0; 600_000];
     let of = |path, content: &[u8]| Artifact::new(path, content.len() as u64, Hash::of(content));
     let expected = [
-        Artifact { junit: true, ..of("report.xml", b"xml") },
         Artifact { executable: true, ..of("dist/app", b"app") },
         of("dist/lib/empty", b""),
         of("dist/zeros", &zeros),
+        of("report.xml", b"xml"),
     ];
     assert_eq!(finished.artifacts, expected);
-    assert!(*scenario.exchange.stored.lock() == [b"xmlapp", &zeros[..]].concat());
+    assert!(*scenario.exchange.stored.lock() == [b"app", &zeros[..], b"xml"].concat());
     scenario.assert_reported("warning: `*.png` in artifacts matches no file");
 }
 
@@ -193,8 +193,8 @@ async fn a_persistent_directory_yields_no_unreadable_file_and_no_old_report() {
     let action =
         ProcessAction { directory, junit: Some("report.xml".into()), ..keeping(&["closed", "open"], ":") };
     let finished = scenario.run(action).await;
-    assert_eq!(paths(&finished), ["open"]);
-    assert!(error_of(&finished).contains("`closed`: Permission denied"), "{finished:?}");
+    assert_eq!(paths(&finished), ["open", crate::junit::RESULTS_PATH]);
+    scenario.assert_reported("error: cannot keep `closed`: Permission denied");
     scenario.assert_reported("`report.xml`: the test report is older than this attempt");
 }
 
