@@ -13,8 +13,8 @@ pub(super) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
     task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs` and in the conditions of
-/// steps.
+/// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs`, in `parameters` and in
+/// the conditions of steps.
 pub(super) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Option<String>) {
     let mut prefixes = Vec::new();
     for entry in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -34,6 +34,12 @@ pub(super) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
     for (_, source) in task.get_mut("inputs").and_then(Value::as_object_mut).into_iter().flatten() {
         if let Some(renamed) = source.as_str().and_then(renamed) {
             *source = renamed.into();
+        }
+    }
+    let parameters = task.get_mut("parameters").and_then(Value::as_object_mut).into_iter().flatten();
+    for from in parameters.filter_map(|(_, parameter)| parameter.get_mut("from")) {
+        if let Some(renamed) = from.as_str().and_then(renamed) {
+            *from = renamed.into();
         }
     }
     for place in ["/steps", "/action/steps"] {
@@ -114,6 +120,7 @@ mod tests {
     fn only_whole_steps_of_a_pointer_are_renamed() {
         let task = |name: &str, step: &str| {
             json!({ "trigger": { "type": "after", "tasks": [name, "77"] },
+                    "parameters": { "p": { "from": format!("/tasks/{step}/status") } },
                     "inputs": { "/a": format!("/tasks/{step}/result/7"), "/b": format!("/tasks/{step}"), "/c": "/tasks/77" } })
         };
         let mut renamed = task("7", "7");

@@ -287,7 +287,7 @@ impl DispatcherActor {
         executor: std::sync::Arc<dyn Executor>,
         ctx: &mut Context<Self>,
     ) {
-        let execution = order.execution;
+        let (execution, result_bytes_max) = (order.execution, order.result_bytes_max);
         let output = self.dependencies.outputs.sink(tenant, execution, order.attempt);
         if order.without_cause {
             let text = "inputs: the execution has no cause, such as an event; no values were substituted into the action\n";
@@ -305,6 +305,7 @@ impl DispatcherActor {
             tenant,
             token,
             started_at: self.dependencies.clock.now(),
+            result_bytes_max,
             handle,
             output,
             _running_guard: RunningGuard::begin(&self.dependencies.observer),

@@ -20,6 +20,7 @@ pub(super) struct Running {
     pub(super) tenant: TenantId,
     pub(super) token: u64,
     pub(super) started_at: Timestamp,
+    pub(super) result_bytes_max: usize,
     pub(super) handle: AttemptHandle,
     pub(super) output: Arc<dyn OutputSink>,
     pub(super) _running_guard: RunningGuard,
@@ -46,7 +47,7 @@ impl Running {
         let artifacts = finished.as_mut().map(|finished| std::mem::take(&mut finished.artifacts));
         let outcome = match finished.map(|finished| finished.end) {
             Some(AttemptEnd::Cancelled) if self.handing_back && !self.cancelled => AttemptOutcome::HandedBack,
-            Some(end) => outcome_of(end),
+            Some(end) => outcome_of(end, self.result_bytes_max),
             None => AttemptOutcome::Failed(Failure {
                 class: FailureClass::Died,
                 ..Failure::new("the attempt died on its worker")

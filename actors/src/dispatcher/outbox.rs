@@ -9,7 +9,7 @@ use escapement_domain::execution::artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{Incarnation, NodeId};
 use escapement_domain::limits::{
-    COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULT_BYTES_MAX, RESULTS_PER_COMMAND_MAX,
+    COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX, STEP_RESULTS_BYTES_MAX,
 };
 use escapement_domain::task::sealed::Sealed;
 
@@ -27,7 +27,7 @@ const _: () = assert!(
     "a full report of short results fits"
 );
 const _: () = assert!(
-    RESULT_BYTES_MAX + ERROR_BYTES_MAX + FAILED_ITEMS_BYTES_MAX + RESULT_BYTES <= REPORT_BYTES_MAX,
+    STEP_RESULTS_BYTES_MAX + ERROR_BYTES_MAX + FAILED_ITEMS_BYTES_MAX + RESULT_BYTES <= REPORT_BYTES_MAX,
     "the longest result fits"
 );
 
@@ -110,12 +110,12 @@ fn bytes_of(result: &AttemptResult) -> usize {
 
 /// Converts an attempt's end to an outcome within the size limits. An oversized result is truncated and does
 /// not fail the attempt.
-pub(super) fn outcome_of(end: AttemptEnd) -> AttemptOutcome {
+pub(super) fn outcome_of(end: AttemptEnd, result_bytes_max: usize) -> AttemptOutcome {
     match end {
-        AttemptEnd::Succeeded { result } => AttemptOutcome::Succeeded(bounded(result)),
+        AttemptEnd::Succeeded { result } => AttemptOutcome::Succeeded(bounded(result, result_bytes_max)),
         AttemptEnd::Failed(failure) => AttemptOutcome::Failed(Failure {
             error: truncate(&failure.error, ERROR_BYTES_MAX).into(),
-            result: bounded(failure.result),
+            result: bounded(failure.result, result_bytes_max),
             class: failure.class,
             retry_after: failure.retry_after,
             // A truncated list would make the next attempt skip failed items.
@@ -130,18 +130,18 @@ pub(super) fn outcome_of(end: AttemptEnd) -> AttemptOutcome {
     }
 }
 
-fn bounded(result: Option<String>) -> Option<Sealed> {
+fn bounded(result: Option<String>, bytes_max: usize) -> Option<Sealed> {
     let text = result?;
-    let text = if text.len() <= RESULT_BYTES_MAX { text } else { truncate_to_json_string(&text) };
+    let text = if text.len() <= bytes_max { text } else { truncate_to_json_string(&text, bytes_max) };
     Some(Sealed::in_clear(text.into_bytes()))
 }
 
 /// Truncates an oversized result into a JSON string, because a prefix of a JSON document is not valid JSON.
-fn truncate_to_json_string(text: &str) -> String {
-    let mut string = String::with_capacity(RESULT_BYTES_MAX);
+fn truncate_to_json_string(text: &str, bytes_max: usize) -> String {
+    let mut string = String::with_capacity(bytes_max);
     string.push('"');
     for character in text.chars() {
-        let remaining = RESULT_BYTES_MAX - 1 - string.len();
+        let remaining = bytes_max - 1 - string.len();
         let escaped = match character {
             '"' => "\\\"".to_owned(),
             '\\' => "\\\\".to_owned(),
@@ -165,6 +165,7 @@ fn truncate(text: &str, limit: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use escapement_domain::limits::RESULT_BYTES_MAX;
     use escapement_domain::identifier::{ExecutionId, TenantId};
     use escapement_domain::timestamp::Timestamp;
 
@@ -203,7 +204,7 @@ mod tests {
     #[test]
     fn a_result_that_is_too_long_becomes_a_string_of_its_beginning() {
         let long = format!("[\"{}\"]", "é".repeat(RESULT_BYTES_MAX));
-        let AttemptOutcome::Succeeded(Some(kept)) = outcome_of(AttemptEnd::Succeeded { result: Some(long) })
+        let AttemptOutcome::Succeeded(Some(kept)) = outcome_of(AttemptEnd::Succeeded { result: Some(long) }, RESULT_BYTES_MAX)
         else {
             panic!("it succeeded with a result");
         };

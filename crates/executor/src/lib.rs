@@ -13,10 +13,12 @@ mod descriptors;
 mod egress;
 mod http;
 mod items;
+pub mod junit;
 mod launcher;
 mod lease_token;
 mod mask;
 mod output;
+mod parameters;
 mod process;
 mod released;
 mod reloading;
@@ -30,7 +32,7 @@ mod users;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executors};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::ERROR_BYTES_MAX;
 
@@ -42,9 +44,10 @@ pub use egress::{Cidr, EgressRefused, EgressRule};
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
-pub use process::{ArtifactPattern, LauncherCommand, ProcessExecutor};
+pub use parameters::{ParameterSchema, count_patterns, with_checked_values};
+pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
-pub use secrets::{IdTokenSource, SecretGuard, SecretSource, with_secrets};
+pub use secrets::{IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references, with_secrets};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;
@@ -68,6 +71,8 @@ pub struct ExecutorOptions {
     pub secret_guard: SecretGuard,
     /// Issues the ID tokens that actions send to their targets.
     pub id_tokens: IdTokenSource,
+    /// Stores and fetches artifacts. Without it, a program that keeps artifacts is not started.
+    pub artifacts: Option<Arc<dyn ArtifactExchange>>,
 }
 
 impl std::fmt::Debug for ExecutorOptions {
@@ -116,6 +121,7 @@ pub fn executors(
     let http = HttpExecutor::new(options.egress, &options.route, options.callbacks, Arc::clone(clock))?;
     let process =
         ProcessExecutor::new(options.programs, options.work, LauncherCommand::default(), Arc::clone(clock))?;
+    options.artifacts.into_iter().for_each(|exchange| process.use_exchange(exchange));
     let opening = |within: Arc<dyn secrets::MaskingExecutor>| {
         let secrets = options.secrets.clone();
         let id_tokens = options.id_tokens.clone();
@@ -128,10 +134,11 @@ pub fn executors(
         })
     };
     let runner = ActionRunner { http: http.clone(), process: process.clone(), clock: Arc::clone(clock) };
+    let checked = |inner: Arc<dyn Executor>| Arc::new(parameters::ValueChecker { inner, clock: Arc::clone(clock) });
     let executors = Executors {
-        http: opening(Arc::new(http)),
-        process: opening(Arc::new(process)),
-        builtin: Arc::new(BuiltinExecutor::new(housekeeping, backups, reports, Arc::clone(clock))),
+        http: checked(opening(Arc::new(http))),
+        process: checked(opening(Arc::new(process))),
+        builtin: checked(Arc::new(BuiltinExecutor::new(housekeeping, backups, reports, Arc::clone(clock)))),
     };
     Ok((executors, runner))
 }

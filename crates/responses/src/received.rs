@@ -35,6 +35,8 @@ pub struct TaskFields {
     pub kind: String,
     pub state: String,
     pub trigger: TriggerFields,
+    #[serde(default)]
+    pub parameters: BTreeMap<String, Value>,
     pub action: Value,
     pub inputs: BTreeMap<String, String>,
     pub timeout: String,

@@ -9,6 +9,7 @@ use escapement_domain::limits::{
     OPEN_EXECUTIONS_PER_TASK_MAX, PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
 };
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::state::Phase;
 use escapement_domain::task::{self, definition as domain};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -19,6 +20,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
+use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::trigger::{self, Trigger};
 use super::{
@@ -43,6 +45,10 @@ request_body! {
         /// When it runs.
         trigger: task::trigger::Trigger as Trigger =
             required(|field, errors| trigger::read(field, context, task_names, errors)),
+        /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
+        /// them as `{{parameters.NAME}}`.
+        #[schema(example = json!({ "database": { "type": "string", "enum": ["shop", "crm"], "default": "shop" } }))]
+        parameters: BTreeMap<String, Parameter> as TaskParameters = optional(parameters::read) or BTreeMap::new(),
         /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`.
         action: task::action::Action as Action =
             required_among(|fields, errors| action::read_of_task(fields, context, errors)),
@@ -118,6 +124,7 @@ impl TaskDefinition {
             description: definition.description,
             kind: definition.kind,
             trigger: definition.trigger,
+            parameters: definition.parameters,
             action: definition.action,
             inputs: definition.inputs,
             timeout: definition.timeout,
@@ -175,7 +182,7 @@ impl TaskDefinition {
             pause_after_failures: self.pause_after_failures,
             notify: self.notify,
             author: None,
-            parameters: BTreeMap::new(),
+            parameters: self.parameters,
         }
     }
 }
@@ -211,6 +218,7 @@ pub(super) fn read(
     if errors.is_empty() {
         super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
         super::step_references::check(&mut definition, field, task_names, errors);
+        parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);
     inputs::check_compatibility(&definition, field, errors);

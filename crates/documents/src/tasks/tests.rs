@@ -1,6 +1,7 @@
 //! Validation errors, with their pointers and messages.
 
 mod events;
+mod parameters;
 mod programs;
 mod workflows;
 

@@ -228,6 +228,9 @@ pub(super) async fn create(visitor: Visitor, form: Form<Fields>) -> Page {
     };
     match created {
         Err(errors) => page(&visitor, None, draft, errors).await,
+        Ok(task) if then == "run" && !task.definition.parameters.is_empty() => {
+            Ok(see_other(&format!("/tasks/{}/run", task.id)))
+        }
         Ok(task) if then == "run" => {
             let run = service.task_service().run_task(&visitor.caller, task.id).await?;
             Ok(see_other(&format!("/executions/{}", run.id)))

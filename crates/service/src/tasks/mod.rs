@@ -8,6 +8,7 @@ pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod by_name;
 pub(crate) mod listing;
+pub(crate) mod manual_start;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;

@@ -275,11 +275,7 @@ impl TaskService<'_> {
     /// # Errors
     /// [`ServiceError`].
     pub async fn run_task(self, caller: &Caller, id: TaskId) -> Result<Arc<ExecutionRow>, ServiceError> {
-        let committed = self.operate(caller, id, Intent::OfTask(id, Request::RunTask { task: id })).await?;
-        let Accepted::Execution { execution, .. } = committed.accepted else {
-            return Err(ServiceError::internal("unexpected response to a run command"));
-        };
-        self.recorded_execution(caller, committed.index, execution).await
+        self.run_task_with(caller, id, None).await
     }
 
     pub(crate) async fn operate(

@@ -9,7 +9,7 @@ use actix_web::HttpResponse;
 use actix_web::error::JsonPayloadError;
 use actix_web::http::header::{ContentType, ETAG, LOCATION};
 use escapement_audit::json::AuditEvent;
-use escapement_documents::tasks::{self, State, TaskDefinition};
+use escapement_documents::tasks::{self, RunRequest, State, TaskDefinition};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Kind;
 use escapement_domain::task::state::PauseTerms;
@@ -217,16 +217,19 @@ pub(crate) async fn expected_version(
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/run", operation_id = "run_task", tag = "tasks",
     params(("id" = String, Path, description = "The task's id"), ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour")),
+    request_body(content = Option<RunRequest>, description = "Values for the task's parameters"),
     responses(
         (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
         (status = 404, description = "Task not found"),
+        (status = 422, description = "A value is missing, unknown or invalid"),
     )
 )]
 pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
-    call.no_content(&body)?;
-    let caller = call.writer(None)?;
-    let row = call.service.task_service().run_task(&caller, call.task()?).await?;
+    let node = call.content(&body)?;
+    // No body, `null` and `{}` are the same request to an idempotency key.
+    let caller = call.writer(node.filter(|node| node.field("parameters").is_some()))?;
+    let row = call.service.task_service().run_task_with(&caller, call.task()?, node).await?;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))
