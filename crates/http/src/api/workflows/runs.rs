@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
-use escapement_formats::json::{read, shown};
+use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
 use escapement_responses::workflows::run::Run;
@@ -112,7 +112,7 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 )]
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
-    let node = call.content(&body)?;
+    let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
     let retry =
         node.map(|node| read::document(node, RunRetry::read)).transpose().map_err(Problem::invalid)?;
     let from = retry.and_then(|retry| retry.from);
