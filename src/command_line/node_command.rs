@@ -7,8 +7,8 @@ use super::failure::Failure;
 use super::screen::Screen;
 use super::task::{self, TaskCommand};
 use super::{
-    alert, apply, breaker, calendar, cluster, concurrency, execution, export, legal_hold, logs, notification,
-    overview, publication, quota, report, run, secret, statistics, tenant, user,
+    alert, apply, approval, breaker, calendar, cluster, concurrency, execution, export, legal_hold, logs, notification,
+    overview, publication, quota, report, run, secret, statistics, tenant, test_results, user,
 };
 
 #[derive(Debug, Subcommand)]
@@ -20,6 +20,8 @@ pub(super) enum NodeCommand {
     Logs(logs::TaskLogsOptions),
     Apply(apply::ApplyCommand),
     Export(export::ExportCommand),
+    Approve(approval::ApproveCommand),
+    Reject(approval::RejectCommand),
     /// Create, inspect, update and run tasks
     #[command(subcommand)]
     Task(TaskCommand),
@@ -41,6 +43,9 @@ pub(super) enum NodeCommand {
     /// Manage alert rules on metrics such as failure rates and durations
     #[command(subcommand)]
     Alert(alert::AlertCommand),
+    /// Manage hooks: URLs at which GitHub and other systems publish events
+    #[command(subcommand)]
+    Hook(super::hook::HookCommand),
     /// Manage resource pools that running tasks share
     #[command(subcommand)]
     Pool(concurrency::PoolCommand),
@@ -68,6 +73,15 @@ pub(super) enum NodeCommand {
     /// Inspect, cancel and retry runs of task chains
     #[command(subcommand)]
     Run(run::RunCommand),
+    /// Inspect the steps of workflows that wait for a person
+    #[command(subcommand)]
+    Approval(approval::ApprovalCommand),
+    /// List and download the files that executions kept
+    #[command(subcommand)]
+    Artifact(super::artifact::ArtifactCommand),
+    /// Show test results: an execution's cases, a case's history, and flaky cases
+    #[command(subcommand)]
+    Tests(test_results::TestsCommand),
     /// Inspect the cluster and change its membership
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -98,6 +112,7 @@ impl NodeCommand {
             Self::LegalHold(command) => command.run(client, screen).await,
             Self::Notification(command) => command.run(client, screen).await,
             Self::Alert(command) => command.run(client, screen).await,
+            Self::Hook(command) => command.run(client, screen).await,
             Self::Pool(command) => command.run(client, screen).await,
             Self::Limit(command) => command.run(client, screen).await,
             Self::Quota(command) => command.run(client, screen).await,
@@ -107,6 +122,11 @@ impl NodeCommand {
             Self::Event(command) => command.run(client, screen).await,
             Self::Execution(command) => command.run(client, screen).await,
             Self::Run(command) => command.run(client, screen).await,
+            Self::Approval(command) => command.run(client, screen).await,
+            Self::Approve(command) => command.run(client, screen).await,
+            Self::Reject(command) => command.run(client, screen).await,
+            Self::Artifact(command) => command.run(client, screen).await,
+            Self::Tests(command) => command.run(client, screen).await,
             Self::Cluster(command) => command.run(client, screen).await,
             Self::Ls(options) => TaskCommand::List(options).run(client, screen).await,
             Self::Get(task) => TaskCommand::Show(task).run(client, screen).await,

@@ -9,10 +9,13 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::{HttpResponse, ResponseError};
+use escapement_domain::hook::HookRejection;
 use escapement_domain::response::Rejection;
+use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{JsonError, ValidationError};
 use escapement_responses::problem::FieldError;
 use escapement_security::TokenError;
+use escapement_service::workflows::approvals::ApprovalError;
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::ClusterError;
 use escapement_service::read_models::HistoryError;
@@ -146,6 +149,11 @@ impl Problem {
         Self::transient("not_ready", "Not ready", reason)
     }
 
+    /// The credential is missing or wrong.
+    pub(crate) fn unauthenticated(detail: String) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", "Unauthenticated", detail)
+    }
+
     /// The problem for a bare error status.
     pub(crate) fn of_status(status: StatusCode, headers: &HeaderMap) -> Self {
         let allow = headers.get(ALLOW).cloned().map(Box::new);
@@ -254,7 +262,7 @@ impl ResponseError for Problem {
 
 impl From<TokenError> for Problem {
     fn from(error: TokenError) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", "Unauthenticated", error.to_string())
+        Self::unauthenticated(error.to_string())
     }
 }
 
@@ -275,6 +283,7 @@ impl From<ServiceError> for Problem {
             ServiceError::NoSuchTask
             | ServiceError::NoSuchExecution
             | ServiceError::NoSuchRun
+            | ServiceError::NoSuchArtifact { .. }
             | ServiceError::NoSuchCalendar { .. }
             | ServiceError::NoTaskNamed { .. }
             | ServiceError::NoSuchTenant => Self::not_found(error.to_string()),
@@ -289,6 +298,7 @@ impl From<ServiceError> for Problem {
             }
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),
             ServiceError::Rejected(rejection) => rejection.into(),
+            ServiceError::Approval(error) => error.into(),
             ServiceError::NoLeader => Self::transient(
                 "no_leader",
                 "No leader",
@@ -355,6 +365,7 @@ impl From<Rejection> for Problem {
             | Rejection::NoSuchApiKey { .. }
             | Rejection::NoSuchNotification { .. }
             | Rejection::NoSuchLegalHold { .. }
+            | Rejection::Hook(HookRejection::NoSuchHook, _)
             | Rejection::NoSuchAlert { .. }
             | Rejection::NoSuchProblem { .. }
             | Rejection::NoSuchIncident { .. }
@@ -381,8 +392,15 @@ impl From<Rejection> for Problem {
             Rejection::ChainCycle { .. } => unprocessable("chain_cycle", "Dependency cycle"),
             Rejection::TaskAwaited { .. } => conflict("task_awaited", "Task has dependents"),
             Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
+            Rejection::Workflow(rejection, _) => match rejection {
+                WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),
+                WorkflowRejection::OwnRequest => Self::forbidden(&*detail),
+                WorkflowRejection::StepRetry => conflict("wrong_status", "Wrong status"),
+                WorkflowRejection::NoSuchStep => unprocessable("invalid", "Invalid content"),
+            },
             Rejection::RunOpen => conflict("run_open", "Run in progress"),
             Rejection::NothingToRetry => conflict("nothing_to_retry", "Nothing to retry"),
+            Rejection::ConditionNotMet { .. } => conflict("condition_not_met", "Condition not met"),
             Rejection::Superseded { .. } => conflict("superseded", "Superseded"),
             Rejection::Unschedulable { .. } => unprocessable("unschedulable", "Unschedulable"),
             Rejection::WrongPhase { .. } => conflict("wrong_state", "Wrong state"),
@@ -396,6 +414,7 @@ impl From<Rejection> for Problem {
             Rejection::StaleLease => conflict("stale_lease", "Stale lease"),
             Rejection::UnknownWorker => conflict("unknown_worker", "Unknown worker"),
             Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
+            Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
@@ -415,6 +434,17 @@ impl From<Rejection> for Problem {
                 tracing::error!(%detail, "the cluster cannot decode a command from this node");
                 Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
             }
+        }
+    }
+}
+
+impl From<ApprovalError> for Problem {
+    fn from(error: ApprovalError) -> Self {
+        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, error.to_string());
+        match error {
+            ApprovalError::RoleRequired { .. } => Self::forbidden(error.to_string()),
+            ApprovalError::DigestMismatch => conflict("digest_mismatch", "Digest mismatch"),
+            ApprovalError::Decided(_) => conflict("already_decided", "Already decided"),
         }
     }
 }

@@ -6,9 +6,9 @@
 //! The first path that matches wins, so a fixed segment is listed before a parameter in the same place.
 
 use escapement_security::Permission::{
-    Audit, AuditAllTenants, ChangeTasks, CreateTasks, ManageCalendars, ManageCluster, ManageLegalHolds,
-    ManageLimits, ManageNotifications, ManageQueues, ManageSecrets, ManageTokens, OperateTasks,
-    PublishEvents, Read, Work,
+    Audit, AuditAllTenants, ChangeTasks, CreateTasks, ManageCalendars, ManageCluster, ManageHooks,
+    ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues, ManageSecrets, ManageTokens,
+    OperateTasks, PublishEvents, Read, Work,
 };
 
 use super::access::Scope::{
@@ -19,15 +19,16 @@ use super::router::{Address, BODY_BYTES_MAX, Entry};
 use crate::api::access::{api_keys, revoked_tokens, tenants, users};
 use crate::api::audit::{self, event_feed, legal_holds};
 use crate::api::cluster::{self, backup, system};
-use crate::api::executions::{self, dead_letters};
+use crate::api::executions::{self, artifacts, dead_letters};
+use crate::api::hooks;
 use crate::api::limits::{breakers, gates, quotas};
 use crate::api::monitors::{self, ping_keys, pings};
 use crate::api::reports::{self, statistics};
 use crate::api::schedules::{self, calendars, occurrences};
 use crate::api::tasks::{self, apply, batch, bulk, by_name};
 use crate::api::workers::leasing;
-use crate::api::workflows::{publications, runs};
-use crate::api::{alerts, notifications, secrets};
+use crate::api::workflows::{approvals, publications, runs};
+use crate::api::{alerts, notifications, secrets, test_results};
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
 macro_rules! operation {
@@ -82,6 +83,8 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(tasks::next, token(Read, Task)),
     operation!(tasks::explain, token(Read, Task)),
     operation!(tasks::events, token(Read, Task)),
+    operation!(test_results::flaky, token(Read, Task)),
+    operation!(test_results::history, token(Read, Task)),
     operation!(schedules::forecast, token_with_either(Read, AuditAllTenants)),
     operation!(occurrences::list, token(Read, Task)),
     operation!(occurrences::change, token(OperateTasks, Task)),
@@ -141,6 +144,13 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(pings::signal, Access::Public),
     operation!(pings::slug_signal_by_reading, Access::Public),
     operation!(pings::slug_signal, Access::Public),
+    // Hooks. The credentials of a delivery are the key in its path and its signature.
+    operation!(hooks::list, token(Read, Closed)),
+    operation!(hooks::get, token(Read, Closed)),
+    operation!(hooks::put, token(ManageHooks, Closed)),
+    operation!(hooks::delete, token(ManageHooks, Closed)),
+    operation!(hooks::rotate, token(ManageHooks, Closed)),
+    operation!(hooks::deliver, Access::Public),
     // Pools, limits, quotas, breakers and queues
     operation!(gates::list_pools, token(Read, Closed)),
     operation!(gates::get_pool, token(Read, Closed)),
@@ -169,12 +179,21 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(executions::get, token(Read, Execution)),
     operation!(executions::change, token(OperateTasks, Execution)),
     operation!(executions::logs, token(Read, Execution)),
+    operation!(test_results::list, token(Read, Execution)),
+    operation!(artifacts::list, token(Read, Execution)),
+    operation!(artifacts::download, token(Read, Execution)),
     operation!(executions::cancel, token(OperateTasks, Execution)),
     operation!(executions::retry, token(OperateTasks, Execution)),
     operation!(leasing::heartbeat, REPORT),
     operation!(leasing::progress, REPORT),
     operation!(leasing::complete, REPORT),
+    operation!(approvals::list, token(Read, Tasks)),
+    operation!(approvals::get, token(Read, Execution)),
+    // The step names the role that decides it, so the service checks that.
+    operation!(approvals::approve, token(Read, Execution)),
+    operation!(approvals::reject, token(Read, Execution)),
     operation!(runs::get, token(Read, Closed)),
+    operation!(runs::items, token(Read, Closed)),
     operation!(runs::cancel, token(OperateTasks, Closed)),
     operation!(runs::retry, token(OperateTasks, Closed)),
     operation!(dead_letters::list, token(Read, Tasks)),

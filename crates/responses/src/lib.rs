@@ -9,9 +9,11 @@
 
 pub mod access;
 pub mod alerts;
+pub mod artifacts;
 pub mod audit;
 pub mod cluster;
 pub mod executions;
+pub mod hooks;
 pub mod limits;
 mod list;
 pub mod monitors;
@@ -23,6 +25,7 @@ pub mod reports;
 pub mod schedules;
 pub mod secrets;
 pub mod tasks;
+pub mod test_results;
 #[cfg(test)]
 mod tests;
 pub mod workers;

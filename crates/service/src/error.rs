@@ -13,6 +13,7 @@ use escapement_security::Denied;
 use crate::cluster::service::ClusterError;
 use crate::read_models::HistoryError;
 use crate::rejection_wording::reworded;
+use crate::workflows::approvals::ApprovalError;
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +44,12 @@ pub enum ServiceError {
     /// There is no such run of a chain for this tenant.
     #[error("there is no such run: a run's id is that of the execution that started it")]
     NoSuchRun,
+    /// An execution has no such artifact, or its content has expired.
+    #[error("{reason}")]
+    NoSuchArtifact {
+        /// Which artifact, and why it is missing.
+        reason: String,
+    },
     /// There is no such calendar for this tenant.
     #[error("there is no calendar `{name}`")]
     NoSuchCalendar {
@@ -73,6 +80,9 @@ pub enum ServiceError {
     /// The state machine rejected the request, and the rejection is committed. Do not retry unchanged.
     #[error(transparent)]
     Rejected(Rejection),
+    /// A decision on an approval was refused, and nothing was done.
+    #[error(transparent)]
+    Approval(#[from] ApprovalError),
     /// Not executed: no leader was found in time. Retry.
     #[error("there is no leader to handle the request")]
     NoLeader,

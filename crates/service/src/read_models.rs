@@ -7,6 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::{
     DamagedPart, Failure, HashChainError, HashChainErrorKind, Projections, PruneGuard,
 };
@@ -22,7 +23,7 @@ pub use escapement_actors::projection::{
     AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, EventPage, ExecutionAggregates, ExecutionMetrics,
     ExecutionPage, ExecutionQuery, ExecutionRow, LineStream, MillisHistogram, Outcome, OutputCursor,
     OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics,
-    StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX,
+    StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 
 /// Why this node cannot read history. Use another node.
@@ -240,6 +241,10 @@ pub trait Outputs: Send + Sync + 'static {
     fn read(&self, query: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>>;
     /// Yields when an execution may have written more output since this call. Never yields for a remote node.
     fn growth(&self, execution: ExecutionId, node: NodeId) -> BoxStream<'static, ()>;
+    /// Reads a part of an attempt's artifacts: locally, from the node that ran it, or from the archive.
+    fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+        async move { Err(ArtifactReadError::Gone(range.node)) }.boxed()
+    }
 }
 
 impl ReadModels for Projections {

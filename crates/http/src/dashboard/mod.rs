@@ -8,6 +8,7 @@ mod acknowledge;
 mod alerts;
 mod api_viewer;
 mod approvals;
+mod artifacts;
 mod audit;
 mod chain;
 mod cluster;
@@ -26,6 +27,7 @@ mod output;
 mod provider_sign_in;
 mod report;
 mod run_steps;
+mod run_form;
 mod runs;
 mod session;
 mod strip;
@@ -34,6 +36,7 @@ mod task_form;
 mod task_history;
 mod task_steps;
 mod tasks;
+mod test_results;
 mod time_line;
 mod week;
 mod why;
@@ -90,11 +93,16 @@ pub(crate) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/edit", task_form::edit, session(ChangeTasks)),
     page!(POST "/tasks/{id}/edit", task_form::save, session(ChangeTasks)),
     page!(GET "/tasks/{id}/history", task_history::show, session(Read)),
-    page!(POST "/tasks/{id}/run", tasks::run, session(OperateTasks)),
+    page!(GET "/tasks/{id}/tests", test_results::of_task, session(Read)),
+    page!(GET "/executions/{id}/tests", test_results::of_execution, session(Read)),
+    page!(GET "/tasks/{id}/run", run_form::show, session(OperateTasks)),
+    page!(POST "/tasks/{id}/run", run_form::start, session(OperateTasks)),
     page!(POST "/tasks/{id}/pause", tasks::pause, session(OperateTasks)),
     page!(POST "/tasks/{id}/resume", tasks::resume, session(OperateTasks)),
     page!(GET "/runs/csv", runs::csv, session(Read)),
     page!(GET "/executions/{id}", runs::show, session(Read)),
+    page!(GET "/executions/{id}/artifacts", artifacts::list, session(Read)),
+    page!(GET "/executions/{id}/artifacts/content", artifacts::download, session(Read)),
     // Notifications that were already sent link to this address.
     page!(GET "/runs/{id}", runs::show, session(Read)),
     page!(POST "/executions/{id}/retry", runs::retry, session(OperateTasks)),

@@ -45,6 +45,9 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
          GET:/sign-in/callback POST:/sign-out GET:/acknowledge/{key} POST:/acknowledge/{key} GET:/docs GET:/docs/{name}",
     ),
     (Nothing, "", NoReach, "ping_slug_signal ping_slug_signal_by_reading"),
+    (Nothing, "", NoReach, "deliver_to_hook"),
+    (Bearer, "tasks.read", NoReach, "list_hooks get_hook"),
+    (Bearer, "hooks.manage", NoReach, "put_hook delete_hook rotate_hook_url"),
     (Bearer, "tasks.read", AnyLabel, "list_monitors"),
     (Bearer, "tasks.read", LabelOfTask, "get_monitor"),
     (Bearer, OPERATE, LabelOfTask, "rotate_ping_address"),
@@ -56,7 +59,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         NoReach,
         "list_upcoming_fires statistics get_report list_calendars get_calendar list_notifications get_notification \
          list_alerts get_alert test_alert list_pools get_pool list_limits get_limit list_breakers get_breaker \
-         count_executions get_run list_workers list_undelivered_messages",
+         count_executions get_run list_matrix_items list_workers list_undelivered_messages",
     ),
     (
         Bearer,
@@ -70,7 +73,17 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         LabelOfTask,
         "get_task list_next_fires explain_task list_task_events list_changed_occurrences list_backfills",
     ),
-    (Bearer, "tasks.read", LabelOfExecution, "get_execution list_execution_logs"),
+    (Bearer, "tasks.read", LabelOfExecution, "get_execution list_execution_logs list_artifacts download_artifact"),
+    (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests"),
+    (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history"),
+    (Bearer, "tasks.read", AnyLabel, "list_approvals"),
+    (Bearer, "tasks.read", LabelOfExecution, "get_approval approve_execution reject_execution"),
+    (
+        Cookie,
+        "tasks.read",
+        NoLimits,
+        "GET:/approvals GET:/approvals/{id} POST:/approvals/{id}/approve POST:/approvals/{id}/reject",
+    ),
     (Bearer, "tasks.read", AnyQueue, "list_queues"),
     (Bearer, "tasks.read", QueueInPath, "get_queue"),
     (Bearer, "tasks.read audit.read-all", NoReach, "forecast_load"),
@@ -137,9 +150,10 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "tasks.read",
         NoLimits,
         "GET:/live GET:/tasks GET:/tasks/csv GET:/tasks/{id} GET:/tasks/{id}/history GET:/runs/csv GET:/runs/{id} \
-         GET:/executions/{id} \
+         GET:/executions/{id} GET:/executions/{id}/artifacts GET:/executions/{id}/artifacts/content \
+         GET:/executions/{id}/tests GET:/tasks/{id}/tests \
          GET:/timeline GET:/timeline/week/csv GET:/report GET:/report/csv GET:/limits GET:/limits/csv GET:/alerts \
-         GET:/alerts/csv GET:/notifications GET:/notifications/csv",
+         GET:/alerts/csv GET:/hooks GET:/notifications GET:/notifications/csv",
     ),
     (Cookie, "tasks.read cluster.manage", NoLimits, "GET:/cluster GET:/cluster/csv"),
     (Cookie, "tasks.create", NoLimits, "GET:/tasks/new POST:/tasks/new"),
@@ -148,8 +162,9 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         Cookie,
         OPERATE,
         NoLimits,
-        "POST:/tasks/{id}/run POST:/tasks/{id}/pause POST:/tasks/{id}/resume POST:/runs/{id}/retry \
-         POST:/executions/{id}/retry POST:/executions/{id}/cancel \
+        "GET:/tasks/{id}/run POST:/tasks/{id}/run \
+         POST:/tasks/{id}/pause POST:/tasks/{id}/resume POST:/runs/{id}/retry \
+         POST:/executions/{id}/retry POST:/executions/{id}/cancel POST:/executions/{id}/steps/{step}/retry \
          POST:/runs/{id}/cancel POST:/notifications/{name}/{id}/acknowledge \
          POST:/notifications/{name}/incidents/{number}/acknowledge",
     ),
@@ -179,7 +194,7 @@ pub(super) fn permissions_of(role: &str) -> Vec<&'static str> {
         "admin" => (
             Some("operator"),
             "tasks.change audit.read secrets.manage tokens.manage notifications.manage calendars.manage \
-             limits.manage legal-holds.manage",
+             limits.manage legal-holds.manage hooks.manage",
         ),
         "cluster-admin" => (None, "cluster.manage audit.read-all"),
         other => panic!("{other} is not a built-in role"),

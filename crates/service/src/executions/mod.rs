@@ -1,5 +1,7 @@
 //! Executions, their attempts and their output.
 
+pub mod artifact_exchange;
+pub mod artifacts;
 pub mod dead_letters;
 pub mod follow;
 mod ping_output;

@@ -1,5 +1,6 @@
 //! Handlers for executions.
 
+pub(crate) mod artifacts;
 pub(crate) mod dead_letters;
 pub(crate) mod follow;
 
@@ -212,17 +213,19 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 /// Retries an execution that has ended.
 #[utoipa::path(
     post, path = "/api/executions/{id}/retry", operation_id = "retry_execution", tag = "executions",
-    params(("id" = String, Path, description = "The execution's id"), ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour")),
+    params(("id" = String, Path, description = "The execution's id"), ("force" = Option<bool>, Query, description = "Runs a step that was skipped by its condition. The audit log records who forced it"), ("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour")),
     responses(
         (status = 202, description = "The execution is queued again", body = Execution),
-        (status = 409, description = "The execution succeeded or has not ended"),
+        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition"),
     )
 )]
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
-    call.parameters()?.finish()?;
+    let mut parameters = call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    let row = call.service.execution_service().retry_execution(&caller, call.execution()?).await?;
+    let row = call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))

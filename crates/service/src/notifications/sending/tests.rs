@@ -156,6 +156,7 @@ fn http_sender() -> (Sender, tempfile::TempDir) {
     let work = tempfile::tempdir().expect("a directory");
     let clock: Arc<dyn Clock> = Arc::new(Frozen);
     let options = ExecutorOptions {
+        artifacts: None,
         programs: ProcessRules::default(),
         egress: EgressRule::new(Cidr::LOOPBACK),
         route: Route::default(),
