@@ -55,7 +55,7 @@ const PROVE_EXAMPLES: &str = "Examples:
   escapement audit prove 4711 --tenant acme --checkpoint monday.json > event.json
   escapement audit verify --proof event.json           anyone with the file can verify it, without a node or a token
 
-The proof contains the event, a signed checkpoint and the Merkle path between them. It does not contain other events.";
+The proof contains the event, a signed checkpoint and the Merkle path between them. It does not contain other events. The proof of an approval also contains the definition, the parameters and the list of artifacts that were approved.";
 
 const REPLAY_EXAMPLES: &str = "Examples:
   escapement audit replay                     from a running node

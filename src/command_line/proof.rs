@@ -3,7 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use escapement_audit::json::AuditEvent;
 use escapement_audit::{Archive, Checkpoint, Proof, ProofError};
+use serde::Serialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::client::{Client, Request};
@@ -15,6 +18,16 @@ use super::screen::{Screen, note};
 
 /// Signing reads every event, which can take long.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// An event as `audit verify --proof` prints it.
+#[derive(Serialize)]
+struct ProvenEvent {
+    #[serde(flatten)]
+    event: AuditEvent,
+    /// What was approved or rejected, if the event is such a decision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approval: Option<Value>,
+}
 
 /// Requests a signed checkpoint of one tenant's hash chain, or of all that the caller may read.
 pub(super) async fn sign(client: &Client, tenant: Option<&str>) -> Result<Box<RawValue>, Failure> {
@@ -69,7 +82,7 @@ pub(super) fn check_proof(
     let document = read_document(file)?;
     let proof: Proof =
         serde_json::from_str(document.get()).map_err(|error| refused(file, &ProofError::from(error)))?;
-    let (event, checkpoint) = proof.check().map_err(|error| refused(file, &error))?;
+    let (event, checkpoint, approval) = proof.check_with_approval().map_err(|error| refused(file, &error))?;
     if let Some(trusted) = trusted
         && read_checkpoint(trusted)? != checkpoint
     {
@@ -82,6 +95,10 @@ pub(super) fn check_proof(
     let seq = proof.seq;
     let tenant = &proof.tenant;
     note(&format!("event {seq} of tenant {tenant} is in the hash chain that the key {key} signed at {at}"));
+    if approval.is_some() {
+        note("the definition, parameters and artifacts under `approval` match the digests in the event");
+    }
+    let event = ProvenEvent { event, approval };
     let output = match screen.output {
         Output::Json => serde_json::to_string(&event),
         Output::Table => serde_json::to_string_pretty(&event),

@@ -1,15 +1,18 @@
 //! Inclusion proofs: proves one record of a hash chain without revealing any other.
 //!
-//! A proof holds the record, its Merkle path to the root in a signed checkpoint, and that checkpoint.
+//! A proof holds the record, its Merkle path to the root in a signed checkpoint, and that checkpoint. The proof of
+//! a decision on an approval also holds what was decided on.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use escapement_actors::projection::{pack, unpack};
 use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Hash;
+use escapement_domain::record::{Hash, Record};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::approval::{Decision, Evidence};
 use super::archive::{Archive, AuditError};
 use super::checkpoint::{Checkpoint, CheckpointChain, CheckpointError};
 use super::json::AuditEvent;
@@ -32,6 +35,9 @@ pub struct Proof {
     path: Vec<String>,
     /// The checkpoint, as it was signed.
     pub checkpoint: Box<RawValue>,
+    /// What was approved or rejected, if the record is such a decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    approval: Option<Evidence>,
 }
 
 /// Why a proof is invalid.
@@ -49,6 +55,12 @@ pub enum ProofError {
     /// The record was changed, or belongs elsewhere.
     #[error("the record is not the one that the checkpoint covers")]
     Uncovered,
+    /// A part of what was approved or rejected is missing, or does not have the digest that the record names.
+    #[error("the approval's record does not cover the {part} in this proof")]
+    Altered {
+        /// The part.
+        part: &'static str,
+    },
 }
 
 fn unprovable(reason: impl Into<String>) -> AuditError {
@@ -100,7 +112,7 @@ impl Proof {
             let record = record.map_err(|error| archive.broken(error))?;
             if place == sequence {
                 tree.push_proved(record.hash);
-                found = pack(&[record]).pop();
+                found = Some(record);
             } else {
                 tree.push(record.hash);
             }
@@ -115,13 +127,16 @@ impl Proof {
             expected: expected.into(),
             found: root.to_string(),
         };
-        let (_, record) = found.filter(|_| root.to_string() == expected).ok_or_else(rewritten)?;
+        let record = found.filter(|_| root.to_string() == expected).ok_or_else(rewritten)?;
+        let approval = Decision::of(&record).map(|decision| Evidence::collect(archive, decision)).transpose()?;
+        let (_, record) = pack(&[record]).pop().ok_or_else(rewritten)?;
         Ok(Self {
             tenant: name.into(),
             seq: sequence,
             record: STANDARD.encode(record),
             path: path.iter().map(ToString::to_string).collect(),
             checkpoint: document,
+            approval,
         })
     }
 
@@ -130,22 +145,36 @@ impl Proof {
     /// # Errors
     /// [`ProofError`].
     pub fn check(&self) -> Result<(AuditEvent, Checkpoint), ProofError> {
+        self.check_with_approval().map(|(event, checkpoint, _)| (event, checkpoint))
+    }
+
+    /// As [`Proof::check`]. For a decision on an approval, also returns the approver, the definition, the
+    /// parameters and the artifacts as JSON.
+    ///
+    /// # Errors
+    /// [`ProofError`].
+    pub fn check_with_approval(&self) -> Result<(AuditEvent, Checkpoint, Option<Value>), ProofError> {
         let checkpoint = Checkpoint::read(self.checkpoint.get())?;
         if checkpoint.signature.is_none() {
             return Err(ProofError::Unsigned);
         }
-        let event = self.covered(&checkpoint).ok_or(ProofError::Uncovered)?;
-        Ok((event, checkpoint))
+        let record = self.covered(&checkpoint).ok_or(ProofError::Uncovered)?;
+        let approval = match (Decision::of(&record), &self.approval) {
+            (Some(decision), Some(evidence)) => Some(evidence.check(decision)?),
+            (None, None) => None,
+            _ => return Err(ProofError::Altered { part: "definition, parameters and artifacts" }),
+        };
+        Ok((AuditEvent::of(&record, &self.tenant), checkpoint, approval))
     }
 
-    fn covered(&self, checkpoint: &Checkpoint) -> Option<AuditEvent> {
+    fn covered(&self, checkpoint: &Checkpoint) -> Option<Record> {
         let (chain, number, expected) = provable(checkpoint, &self.tenant)?;
         let stored = STANDARD.decode(&self.record).ok()?;
         let records = unpack(number, self.seq, &stored).ok()?;
-        let [record] = records.as_slice() else { return None };
+        let [record] = <[Record; 1]>::try_from(records).ok()?;
         let path: Option<Vec<Hash>> = self.path.iter().map(|hash| hash.parse().ok()).collect();
         let index = self.seq.checked_sub(chain.let_go + 1)?;
         let root = root_over(record.hash, index, chain.events, &path?)?;
-        (root.to_string() == expected).then(|| AuditEvent::of(record, &self.tenant))
+        (root.to_string() == expected).then_some(record)
     }
 }

@@ -277,9 +277,12 @@ pub(super) async fn csv(visitor: Visitor) -> Page {
 
 /// Describes the events that trigger a notification.
 fn describe_events(rule: &Rule) -> String {
+    let has_approvals = rule.notifies_on("ApprovalRequested");
     let is_default = Rule::DEFAULT_EVENTS.iter().all(|event| rule.notifies_on(event))
-        && rule.events.len() == Rule::DEFAULT_EVENTS.len();
-    let events = if is_default {
+        && rule.events.len() == Rule::DEFAULT_EVENTS.len() + usize::from(has_approvals);
+    let events = if is_default && has_approvals {
+        "on permanent failures, missed occurrences, recoveries, alerts and requested approvals".to_owned()
+    } else if is_default {
         "on permanent failures, missed occurrences, recoveries and alerts".to_owned()
     } else {
         format!("on {}", rule.events.join(", "))

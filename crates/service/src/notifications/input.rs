@@ -10,6 +10,7 @@ use escapement_formats::json::{Field, Fields, Node, ValidationError, ValidationE
 use escapement_security::secrets_named;
 use utoipa::ToSchema;
 
+use super::rule::APPROVAL_REQUESTED;
 use super::{Channel, EVENTS, Routing, Rule, is_address};
 use crate::limits::gate_input;
 use crate::{NotificationInput, notifications};
@@ -42,9 +43,9 @@ request_body! {
     #[derive(Debug, ToSchema)]
     pub struct NotificationDefinition("a notification") ignoring READ_ONLY {
         /// The event types. Default: permanent failures, missed occurrences, recoveries, and alerts that fire or
-        /// resolve.
+        /// resolve; for email, Slack and Teams, also requested approvals.
         #[schema(example = json!(["TaskFailed", "TaskRecovered"]))]
-        events: Vec<String> = optional(events) or Rule::DEFAULT_EVENTS.map(str::to_owned).into(),
+        events: Option<Vec<String>> = optional(events),
         /// The tasks to cover. Default: all.
         tasks: Option<TaskScope> = optional(TaskScope::read),
         /// Consecutive failures of a task before a message is sent. Default: 1.
@@ -125,7 +126,7 @@ pub fn notification_name(name: &str) -> Result<(), ValidationError> {
 pub fn notification(node: Node<'_>) -> Result<NotificationInput, Vec<ValidationError>> {
     let body = read::document(node, NotificationDefinition::read)?;
     let rule = Rule {
-        events: body.events,
+        events: body.events.unwrap_or_else(|| default_events(&body.channel)),
         tasks: body.tasks.map(Into::into).unwrap_or_default(),
         after_failures: body.after_failures.unwrap_or(1),
         remind_every: body.remind_every.unwrap_or(Rule::REMIND_EVERY),
@@ -134,6 +135,13 @@ pub fn notification(node: Node<'_>) -> Result<NotificationInput, Vec<ValidationE
     };
     let escalate = body.escalate.into_iter().map(Into::into).collect();
     Ok(NotificationInput { rule, ways: Routing { channel: body.channel, escalate } })
+}
+
+/// Approvals are announced where people read. A pager or a program expects only problems unless it asks for more.
+fn default_events(channel: &Channel) -> Vec<String> {
+    let is_read_by_people = matches!(channel, Channel::Email { .. } | Channel::Slack { .. } | Channel::Teams { .. });
+    let approvals = is_read_by_people.then_some(APPROVAL_REQUESTED);
+    Rule::DEFAULT_EVENTS.into_iter().chain(approvals).map(str::to_owned).collect()
 }
 
 /// Parses the optional end of an acknowledgement.
@@ -289,7 +297,8 @@ mod tests {
     fn only_the_channel_is_required() {
         let text = r#"{"channel": {"type": "email", "to": "ops@example.com"}}"#;
         let wanted = notification(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
-        assert_eq!(wanted.rule.events, Rule::DEFAULT_EVENTS);
+        assert_eq!(wanted.rule.events, [&Rule::DEFAULT_EVENTS[..], &[APPROVAL_REQUESTED]].concat());
+        assert_eq!(default_events(&Channel::Queue { queue: "failures".into() }), Rule::DEFAULT_EVENTS);
         assert_eq!(wanted.ways.channel, Channel::Email { to: vec!["ops@example.com".into()] });
     }
 

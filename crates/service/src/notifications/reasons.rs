@@ -5,6 +5,7 @@ use escapement_domain::alert::AlertEvent;
 use escapement_domain::event::{Event, PlacementEvent, RequeueCause};
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
+use escapement_domain::workflow::WorkflowEvent;
 
 /// Why an event happened; empty if it does not say.
 pub(super) fn reason(record: &Record) -> String {
@@ -40,6 +41,11 @@ pub(super) fn reason(record: &Record) -> String {
         }
         Event::Deadline(event) => {
             event.overdue().map(|(reason, _)| with_rounded_durations(&reason)).unwrap_or_default()
+        }
+        Event::Workflow(WorkflowEvent::ApprovalRequested { name, .. }, _) => format!("step {name}"),
+        Event::Workflow(WorkflowEvent::ApprovalDecided { name, comment, .. }, _) => {
+            let comment = comment.as_ref().map(|comment| format!(" ({comment})")).unwrap_or_default();
+            format!("step {name}, by {}{comment}", record.header.actor)
         }
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),

@@ -62,6 +62,19 @@ fn paged(message: &Message) -> Vec<String> {
 }
 
 #[test]
+fn a_decision_resolves_only_the_page_of_its_own_approval() {
+    let of = |event: &str, execution: u128| {
+        let mut sent = message(event, &["release"], 1);
+        sent.subjects[0].execution = Some(escapement_domain::identifier::ExecutionId(execution));
+        paged(&sent).concat()
+    };
+    let requested = of("ApprovalRequested", 1);
+    assert_eq!(of("ApprovalRejected", 1), requested.replacen("trigger", "resolve", 1));
+    assert_ne!(requested, of("ApprovalRequested", 2));
+    assert_ne!(requested, of("TaskSkipped", 1));
+}
+
+#[test]
 fn a_cloud_event_has_a_valid_source_and_id_and_no_empty_subject() {
     let mut sent = message("TokensRefused", &[""], 1);
     (sent.tenant, sent.notification) = ("müller & co?".into(), "on.call".into());

@@ -5,11 +5,14 @@ use crate::codec::Since;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Status};
+use crate::identifier::TenantId;
+use crate::json::quoted;
 use crate::limits::APPROVAL_COMMENT_BYTES_MAX;
 use crate::record::Hash;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
+use crate::task::sealed::Sealed;
 use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
 
 impl Replica {
@@ -18,6 +21,13 @@ impl Replica {
     pub fn approval_of(&self, execution: &Execution) -> Option<&Approval> {
         let Occurrence::Step { run, step, .. } = execution.occurrence else { return None };
         self.workflow_run(run)?.plan.steps.get(usize::from(step))?.step.approval()
+    }
+
+    /// The open executions of a tenant that wait for an approval.
+    pub fn waiting_approvals(&self, tenant: TenantId) -> impl Iterator<Item = &Execution> {
+        let runs = self.workflows.runs.values().filter(move |run| run.tenant == tenant);
+        let open = runs.flat_map(|run| run.open_steps()).filter_map(|id| self.executions.get(&id));
+        open.map(|open| &**open).filter(|open| self.approval_of(open).is_some())
     }
 
     /// What a decision on an open approval covers, given the digest of the artifacts.
@@ -58,6 +68,7 @@ impl ApplyContext<'_> {
         }
         let task = open.task;
         let name = open.binding.as_ref().and_then(|binding| binding.step.clone()).unwrap_or_default();
+        let result = Some(self.result_of_approval(decision, &subject));
         let subject = Box::new(subject);
         let decided = WorkflowEvent::ApprovalDecided {
             task,
@@ -70,15 +81,30 @@ impl ApplyContext<'_> {
         };
         let (end, status) = if is_granted {
             let ended = ended_without_worker(open.fired_at, self.at, None);
-            (Event::TaskCompleted { task, execution, ended, result: None }, Status::Succeeded)
+            (Event::TaskCompleted { task, execution, ended, result }, Status::Succeeded)
         } else {
             let failure = (FailureClass::Other, format!("rejected by {approver}"));
             let ended = ended_without_worker(open.fired_at, self.at, Some(failure));
             let cause = GiveUpCause::Rejected { since: Since };
-            (Event::TaskFailed { task, execution, ended, result: None, cause }, Status::Failed)
+            (Event::TaskFailed { task, execution, ended, result, cause }, Status::Failed)
         };
         self.record(self.tenant, Event::Workflow(decided, Since));
         self.record(self.tenant, end);
         Ok(Accepted::Execution { execution, status })
+    }
+
+    /// The decision as JSON, for clients and for later steps. Its own event must be the next record.
+    fn result_of_approval(&self, decision: &ApprovalDecision, subject: &ApprovalSubject) -> Sealed {
+        let last = self.replica.tenants.get(self.tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
+        let text = format!(
+            r#"{{"decision":"{}","approver":{},"decided_at":"{}","comment":{},"digest":"{}","audit_seq":{}}}"#,
+            if decision.is_granted { "approved" } else { "rejected" },
+            quoted(&self.owner()),
+            self.at,
+            decision.comment.as_deref().map_or_else(|| "null".to_owned(), quoted),
+            subject.digest(),
+            last + 1,
+        );
+        Sealed::in_clear(text.into_bytes())
     }
 }

@@ -1,0 +1,221 @@
+//! The evidence with which the proof of an approval shows what was decided on.
+//!
+//! The record of a decision holds only digests. The evidence holds the definition, the parameters and the list of
+//! artifacts. It is not signed: it is valid because it has those digests.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use escapement_actors::projection::read_base;
+use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
+use escapement_domain::event::Event;
+use escapement_domain::execution::artifact::Artifact;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::record::{Hash, Record};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::workflow::{ApprovalSubject, KeptStep, Plan, WorkflowEvent};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::archive::{Archive, AuditError};
+use super::definition::{sealed_definition, sealed_text};
+use super::proof::ProofError;
+
+/// The fields of a decision's record that evidence is collected for and checked against.
+#[derive(Clone, Copy)]
+pub(crate) struct Decision<'a> {
+    record: &'a Record,
+    task: TaskId,
+    run: ExecutionId,
+    execution: ExecutionId,
+    is_granted: bool,
+    subject: &'a ApprovalSubject,
+}
+
+impl<'a> Decision<'a> {
+    /// `None` unless the record grants or rejects an approval.
+    pub(crate) fn of(record: &'a Record) -> Option<Self> {
+        let Event::Workflow(event, _) = &record.event else { return None };
+        let WorkflowEvent::ApprovalDecided { task, run, execution, is_granted, subject, .. } = event else {
+            return None;
+        };
+        Some(Self { record, task: *task, run: *run, execution: *execution, is_granted: *is_granted, subject })
+    }
+}
+
+/// What a person approved or rejected.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Evidence {
+    /// The definition as it is stored, in base64.
+    definition: String,
+    /// The parameters as JSON text, byte for byte.
+    parameters: String,
+    artifacts: Vec<ListedArtifact>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListedArtifact {
+    step: String,
+    item: Option<u32>,
+    path: String,
+    sha256: String,
+}
+
+impl Evidence {
+    /// Reads the evidence for a decision from the records before it.
+    pub(crate) fn collect(archive: &Archive, decision: Decision<'_>) -> Result<Self, AuditError> {
+        let header = &decision.record.header;
+        let log = archive.log();
+        let mut history = RunHistory::default();
+        let first = log.begin(header.tenant).sequence + 1;
+        for (record, _) in log.walk_from(header.tenant, first).zip(first..header.sequence) {
+            history.read(&record.map_err(|error| archive.broken(error))?.event, decision);
+        }
+        if let Some(base) = log.base().filter(|_| history.definition.is_none()) {
+            let (_, state) = read_base(&mut base.contents())?;
+            history.offer(state.task(header.tenant, decision.task).map(|task| &task.definition), decision);
+        }
+        let pruned = |what: &str| AuditError::Unprovable {
+            reason: format!("the proof of an approval includes {what}, and those events were pruned"),
+        };
+        let definition = history.definition.as_ref().ok_or_else(|| pruned("the task's definition"))?;
+        let (Some(parameters), Some(position)) = (history.parameters.clone(), history.position) else {
+            return Err(pruned("the start of its run"));
+        };
+        let kept = history.counting.iter().filter_map(|((step, item), execution)| {
+            Some(StepArtifacts { step: *step, item: *item, artifacts: history.artifacts.get(execution)? })
+        });
+        let covered = covered_artifacts(&Plan::of_sealed(definition), position, kept);
+        let listed = covered.iter().map(|artifact| ListedArtifact {
+            step: artifact.step.to_string(),
+            item: artifact.item,
+            path: artifact.path.to_string(),
+            sha256: artifact.sha256.to_string(),
+        });
+        let evidence = Self {
+            definition: STANDARD.encode(definition.open().unwrap_or_default()),
+            parameters,
+            artifacts: listed.collect(),
+        };
+        match evidence.check(decision) {
+            Ok(_) => Ok(evidence),
+            Err(error) => Err(AuditError::Unprovable {
+                reason: format!("the log does not show what was decided on: {error}"),
+            }),
+        }
+    }
+
+    /// Compares each part with its digest in the record, and renders them with the approver.
+    pub(crate) fn check(&self, decision: Decision<'_>) -> Result<Value, ProofError> {
+        let subject = decision.subject;
+        let definition = STANDARD.decode(&self.definition).ok().map(Sealed::in_clear);
+        let definition = definition
+            .filter(|definition| definition.digest() == subject.definition)
+            .ok_or(ProofError::Altered { part: "definition" })?;
+        if Hash::of(self.parameters.as_bytes()) != subject.parameters {
+            return Err(ProofError::Altered { part: "parameters" });
+        }
+        let covered = self.artifacts.iter().map(|listed| {
+            let (step, path) = (listed.step.as_str().into(), listed.path.as_str().into());
+            Some(CoveredArtifact { step, item: listed.item, path, sha256: listed.sha256.parse().ok()? })
+        });
+        let covered: Option<Vec<CoveredArtifact>> = covered.collect();
+        if covered.as_deref().map(artifacts_digest) != Some(subject.artifacts) {
+            return Err(ProofError::Altered { part: "artifacts" });
+        }
+        Ok(json!({
+            "decision": if decision.is_granted { "approved" } else { "rejected" },
+            "approver": decision.record.header.actor,
+            "decided_at": decision.record.header.at.to_string(),
+            "definition": sealed_definition(&definition),
+            "parameters": sealed_text(&Sealed::in_clear(self.parameters.clone().into_bytes())),
+            "artifacts": self.artifacts,
+        }))
+    }
+}
+
+/// What the records before a decision say about its run.
+#[derive(Default)]
+struct RunHistory {
+    definition: Option<Sealed>,
+    parameters: Option<String>,
+    /// The approval's position in the workflow.
+    position: Option<u16>,
+    /// The execution that counts for each step and item.
+    counting: BTreeMap<(u16, Option<u32>), ExecutionId>,
+    /// The artifacts of the last attempt of each of the run's steps.
+    artifacts: BTreeMap<ExecutionId, Vec<Artifact>>,
+}
+
+impl RunHistory {
+    fn read(&mut self, event: &Event, decision: Decision<'_>) {
+        if event.task() != Some(decision.task) {
+            return;
+        }
+        match event {
+            Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. } => {
+                self.offer(Some(definition), decision);
+            }
+            Event::Workflow(WorkflowEvent::WorkflowResumed { run, definition, kept, .. }, _)
+                if *run == decision.run =>
+            {
+                self.offer(Some(definition), decision);
+                self.keep(kept);
+            }
+            Event::TaskScheduled { execution, binding, .. }
+            | Event::TaskReopened { execution, binding, .. }
+                if *execution == decision.run =>
+            {
+                let parameters = binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+                self.parameters = Some(parameters.unwrap_or("{}").to_owned());
+            }
+            Event::TaskScheduled {
+                execution, occurrence: Occurrence::Step { run, step, item, .. }, ..
+            } if *run == decision.run => {
+                self.counting.insert((*step, *item), *execution);
+                self.artifacts.insert(*execution, Vec::new());
+                if *execution == decision.execution {
+                    self.position = Some(*step);
+                }
+            }
+            Event::TaskStarted { execution, .. } => self.set_artifacts(*execution, &[]),
+            Event::TaskRetry { execution, ended, .. }
+            | Event::TaskCompleted { execution, ended, .. }
+            | Event::TaskFailed { execution, ended, .. }
+            | Event::TaskTimedOut { execution, ended: Some(ended), .. }
+            | Event::TaskCancelled { execution, ended: Some(ended), .. } => {
+                self.set_artifacts(*execution, &ended.artifacts);
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps a definition if it is the one that was decided on.
+    fn offer(&mut self, definition: Option<&Sealed>, decision: Decision<'_>) {
+        if definition.is_some_and(|definition| definition.digest() == decision.subject.definition) {
+            self.definition = definition.cloned();
+        }
+    }
+
+    /// Forgets the steps and items that a retry of the run repeats.
+    fn keep(&mut self, kept: &[KeptStep]) {
+        let before = std::mem::take(&mut self.counting);
+        for kept in kept {
+            if kept.status.is_some() {
+                self.counting.extend(before.range((kept.step, None)..=(kept.step, Some(u32::MAX))));
+            }
+            let items = kept.succeeded.iter().map(|item| (kept.step, Some(*item)));
+            self.counting.extend(items.filter_map(|item| before.get_key_value(&item)));
+        }
+    }
+
+    fn set_artifacts(&mut self, execution: ExecutionId, artifacts: &[Artifact]) {
+        if let Some(known) = self.artifacts.get_mut(&execution) {
+            artifacts.clone_into(known);
+        }
+    }
+}

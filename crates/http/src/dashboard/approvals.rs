@@ -1,0 +1,155 @@
+//! The pages of approvals: those that wait, and one with everything that a decision on it covers.
+
+use actix_web::web::Form;
+use askama::Template;
+use escapement_domain::response::Rejection;
+use escapement_domain::workflow::WorkflowRejection;
+use escapement_formats::json;
+use escapement_service::workflows::approval_input::decision;
+use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact, WaitingApproval};
+use escapement_service::{Caller, Consistency, ServiceError};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, PageError, Visitor, see_other};
+use crate::problem::Problem;
+
+/// The most approvals, and the most artifacts, that a page lists.
+const ROWS_MAX: usize = 500;
+
+#[derive(Template)]
+#[template(path = "approvals.html", config = "src/dashboard/askama.toml")]
+struct ApprovalsPage {
+    frame: Frame,
+    headline: String,
+    rows: Vec<ApprovalRow>,
+    omitted: usize,
+}
+
+struct ApprovalRow {
+    id: String,
+    task_name: String,
+    step: String,
+    requesters: String,
+    approvers: String,
+    since: DisplayTime,
+    expires: Option<DisplayTime>,
+}
+
+#[derive(Template)]
+#[template(path = "approval.html", config = "src/dashboard/askama.toml")]
+struct ApprovalPage {
+    frame: Frame,
+    row: ApprovalRow,
+    task: String,
+    task_version: u32,
+    run: String,
+    later_steps: String,
+    parameters: Vec<(String, String)>,
+    artifacts: Vec<ReviewedArtifact>,
+    omitted: usize,
+    digest: String,
+    /// Why the user may not approve; empty if they may.
+    refusal: String,
+    may_reject: bool,
+}
+
+/// The form of a decision. It carries the digest of what its page showed.
+#[derive(Deserialize)]
+pub(super) struct DecisionForm {
+    digest: String,
+    #[serde(default)]
+    comment: String,
+}
+
+impl ApprovalRow {
+    fn of(approval: &WaitingApproval, visitor: &Visitor) -> Self {
+        let now = visitor.call.service.now();
+        let role = approval.rules.role.as_ref();
+        let who =
+            role.map_or_else(|| "anyone who may operate the task".into(), |role| format!("the role {role}"));
+        let except = if approval.rules.not_requester { ", except requesters" } else { "" };
+        let requesters = approval.requesters.join(", ");
+        Self {
+            id: approval.id.to_string(),
+            task_name: approval.task_name.clone(),
+            step: approval.step.to_string(),
+            requesters: if requesters.is_empty() { "the scheduler".into() } else { requesters },
+            approvers: format!("{who}{except}"),
+            since: visitor.zone.relative(now, approval.requested_at),
+            expires: approval.expires_at.map(|at| visitor.zone.relative(now, at)),
+        }
+    }
+}
+
+fn headline(waiting: usize) -> String {
+    counted(waiting, "approval is waiting", "approvals are waiting")
+}
+
+/// A sentence for the overview; empty if no approval waits. Reads locally, so the page must already have made a
+/// linearizable read.
+pub(super) async fn summary(visitor: &Visitor) -> Result<String, PageError> {
+    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+    let waiting = visitor.call.service.workflow_service().waiting_approvals(&caller).await?.len();
+    Ok(if waiting == 0 { String::new() } else { headline(waiting) })
+}
+
+pub(super) async fn list(visitor: Visitor) -> Page {
+    let waiting = visitor.call.service.workflow_service().waiting_approvals(&visitor.caller).await?;
+    Ok(visitor.show(&ApprovalsPage {
+        frame: Frame::new("Approvals", "Approvals", &visitor),
+        headline: if waiting.is_empty() { "No approval is waiting".into() } else { headline(waiting.len()) },
+        rows: waiting.iter().take(ROWS_MAX).map(|approval| ApprovalRow::of(approval, &visitor)).collect(),
+        omitted: waiting.len().saturating_sub(ROWS_MAX),
+    }))
+}
+
+pub(super) async fn show(visitor: Visitor) -> Page {
+    let id = visitor.call.execution()?;
+    let review = visitor.call.service.workflow_service().review_approval(&visitor.caller, id).await;
+    let ApprovalReview { approval, mut artifacts, subject } = match review {
+        // The link in a notification outlives the approval.
+        Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
+            return Ok(see_other(&format!("/executions/{id}")));
+        }
+        review => review?,
+    };
+    let omitted = artifacts.len().saturating_sub(ROWS_MAX);
+    artifacts.truncate(ROWS_MAX);
+    let parameters: std::collections::BTreeMap<String, &RawValue> =
+        serde_json::from_str(&approval.parameters).unwrap_or_default();
+    let refusal = approval.may_decide(&visitor.caller, true).err();
+    Ok(visitor.show(&ApprovalPage {
+        frame: Frame::new("Approvals", format!("Approve {}", approval.task_name), &visitor),
+        row: ApprovalRow::of(&approval, &visitor),
+        task: approval.task.to_string(),
+        task_version: approval.task_version,
+        run: approval.run.to_string(),
+        later_steps: approval.later_steps().collect::<Vec<_>>().join(", "),
+        parameters: parameters.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect(),
+        artifacts,
+        omitted,
+        digest: subject.digest().to_string(),
+        refusal: refusal.map(|error| error.to_string()).unwrap_or_default(),
+        may_reject: approval.may_decide(&visitor.caller, false).is_ok(),
+    }))
+}
+
+pub(super) async fn approve(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+    decide(visitor, form.into_inner(), true).await
+}
+
+pub(super) async fn reject(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+    decide(visitor, form.into_inner(), false).await
+}
+
+async fn decide(visitor: Visitor, form: DecisionForm, is_granted: bool) -> Page {
+    let id = visitor.call.execution()?;
+    let comment = Some(form.comment.trim()).filter(|comment| !comment.is_empty());
+    let body = serde_json::json!({ "digest": form.digest, "comment": comment }).to_string();
+    let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
+    let input = decision(Some(node)).map_err(Problem::invalid)?;
+    visitor.call.service.workflow_service().decide_approval(&visitor.caller, id, is_granted, input).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}

@@ -1,0 +1,349 @@
+//! Lists, grants and rejects approvals.
+//!
+//! Invariant: the digest of an approval's execution never changes. Its ancestors have ended before it exists, and
+//! a retry of the run creates a new execution. So the digest can be compared before the decision is proposed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
+use escapement_domain::codec::Since;
+use escapement_domain::command::Request;
+use escapement_domain::execution::state::{Execution, Occurrence};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::record::Hash;
+use escapement_domain::replica::Replica;
+use escapement_domain::response::Rejection;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::{
+    Approval, ApprovalDecision, ApprovalSubject, Plan, WorkflowRejection, WorkflowRequest,
+};
+use escapement_formats::json::shown;
+use escapement_security::{Permission, Role};
+use serde::Deserialize;
+
+use super::WorkflowService;
+use super::approval_input::DecisionInput;
+use crate::caller::{Caller, Consistency};
+use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
+
+const NOT_WAITING: Rejection = Rejection::Workflow(WorkflowRejection::NoApproval, Since);
+
+/// Why the service refuses a decision.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ApprovalError {
+    /// The caller lacks the step's role.
+    #[error("deciding this approval requires the role `{}`", shown(role))]
+    RoleRequired {
+        /// The role.
+        role: String,
+    },
+    /// The caller reviewed something else.
+    #[error(
+        "this approval has another digest: its definition, parameters or artifacts differ; review it again"
+    )]
+    DigestMismatch,
+    /// Somebody else has decided, or the caller has decided otherwise.
+    #[error("this step was already {} by {} at {}", .0.decision, .0.approver, .0.decided_at)]
+    Decided(Box<RecordedDecision>),
+}
+
+/// A decision, as the result of the approval's execution has it.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RecordedDecision {
+    /// `approved` or `rejected`.
+    pub decision: String,
+    /// Who decided.
+    pub approver: String,
+    /// When.
+    pub decided_at: String,
+    /// The approver's comment.
+    pub comment: Option<String>,
+    /// The digest of what was decided on.
+    pub digest: String,
+    /// The position of the decision's record in the tenant's hash chain.
+    pub audit_seq: u64,
+}
+
+/// An approval that waits for a decision.
+#[derive(Clone, Debug)]
+pub struct WaitingApproval {
+    /// The step's execution.
+    pub id: ExecutionId,
+    /// Its run.
+    pub run: ExecutionId,
+    /// The workflow's task.
+    pub task: TaskId,
+    /// The task's name in the definition that the run uses.
+    pub task_name: String,
+    /// The version of that definition.
+    pub task_version: u32,
+    /// The step's name.
+    pub step: Arc<str>,
+    /// Who may decide.
+    pub rules: Approval,
+    /// Who started or retried the run.
+    pub requesters: Vec<Arc<str>>,
+    /// When it began to wait.
+    pub requested_at: Timestamp,
+    /// When it times out.
+    pub expires_at: Option<Timestamp>,
+    /// The run's parameters as JSON text.
+    pub parameters: String,
+    tenant: TenantId,
+    owner: Arc<str>,
+    position: u16,
+    plan: Arc<Plan>,
+    /// Its digests, except for that of the artifacts.
+    subject: ApprovalSubject,
+}
+
+/// An artifact that an approval covers, and where it is kept.
+#[derive(Clone, Debug)]
+pub struct ReviewedArtifact {
+    /// The fields that the digest covers.
+    pub covered: CoveredArtifact,
+    /// The execution that kept it.
+    pub execution: ExecutionId,
+}
+
+/// A waiting approval with everything that a decision on it covers.
+#[derive(Clone, Debug)]
+pub struct ApprovalReview {
+    /// The approval.
+    pub approval: WaitingApproval,
+    /// The artifacts of its ancestors, in canonical order.
+    pub artifacts: Vec<ReviewedArtifact>,
+    /// The digests.
+    pub subject: ApprovalSubject,
+}
+
+impl WaitingApproval {
+    fn of(replica: &Replica, open: &Execution, caller: &Caller) -> Option<Self> {
+        let Occurrence::Step { run, step: position, .. } = open.occurrence else { return None };
+        let rules = replica.approval_of(open)?.clone();
+        let task = replica.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;
+        let (state, whole) = replica.workflow_run(run).zip(replica.execution(run))?;
+        Some(Self {
+            id: open.id,
+            run,
+            task: open.task,
+            task_name: whole.definition.header().ok()?.name.to_owned(),
+            task_version: whole.task_version,
+            step: state.plan().steps.get(usize::from(position))?.name.clone(),
+            requesters: state.requesters().to_vec(),
+            requested_at: open.fired_at,
+            expires_at: rules.expires.map(|expires| open.fired_at.plus(expires)),
+            rules,
+            parameters: whole.parameters().unwrap_or("{}").to_owned(),
+            tenant: open.tenant,
+            owner: task.owner.clone(),
+            position,
+            plan: state.plan().clone(),
+            subject: replica.approval_subject(open, Hash::default())?,
+        })
+    }
+
+    /// The names of the steps that run only if it is granted.
+    pub fn later_steps(&self) -> impl Iterator<Item = &str> {
+        let position = usize::from(self.position);
+        self.plan.steps.iter().filter(move |step| step.ancestors.contains(&position)).map(|step| &*step.name)
+    }
+
+    /// Requires the right to reject it or, if `is_granted`, to grant it.
+    ///
+    /// # Errors
+    /// [`ServiceError`], which says what the caller lacks.
+    pub fn may_decide(&self, caller: &Caller, is_granted: bool) -> Result<(), ServiceError> {
+        match &self.rules.role {
+            None => caller.may_operate(&self.owner)?,
+            Some(role) if has_role(&caller.principal.roles, role) => {}
+            Some(role) => return Err(ApprovalError::RoleRequired { role: role.clone() }.into()),
+        }
+        let is_requester = self.requesters.iter().any(|requester| **requester == caller.principal.subject);
+        if is_granted && self.rules.not_requester && is_requester {
+            return Err(Rejection::Workflow(WorkflowRejection::OwnRequest, Since).into());
+        }
+        Ok(())
+    }
+}
+
+/// A tenant's built-in roles include the lower ones. Every other role is only held by name, so that an
+/// administrator is not also the release manager.
+fn has_role(roles: &[Role], required: &str) -> bool {
+    let ranked = [Role::Viewer, Role::Editor, Role::Operator, Role::Admin];
+    let sufficient: Vec<&Role> = ranked.iter().skip_while(|role| role.name() != required).collect();
+    roles.iter().any(|role| role.name() == required || sufficient.contains(&role))
+}
+
+/// The response to a decision on an execution that does not wait. Repeating one's own decision succeeds.
+fn recorded_decision(
+    row: &ExecutionRow,
+    caller: &Caller,
+    is_granted: bool,
+    digest: Option<Hash>,
+) -> Result<RecordedDecision, ServiceError> {
+    // Any step that a worker ran can have a result of the same shape, but an approval has no attempt.
+    let result = row.result_text().filter(|_| row.id.is_step() && row.attempt == 0);
+    let recorded: RecordedDecision =
+        result.and_then(|text| serde_json::from_str(text).ok()).ok_or(NOT_WAITING)?;
+    if recorded.approver != caller.principal.subject || (recorded.decision == "approved") != is_granted {
+        return Err(ApprovalError::Decided(Box::new(recorded)).into());
+    }
+    if digest.is_some_and(|digest| digest.to_string() != recorded.digest) {
+        return Err(ApprovalError::DigestMismatch.into());
+    }
+    Ok(recorded)
+}
+
+impl WorkflowService<'_> {
+    /// Returns the approvals that wait, oldest first.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn waiting_approvals(self, caller: &Caller) -> Result<Vec<WaitingApproval>, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let mut waiting: Vec<WaitingApproval> = self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            let open = tenant.into_iter().flat_map(|tenant| replica.waiting_approvals(tenant));
+            open.filter_map(|open| WaitingApproval::of(replica, open, caller)).collect()
+        });
+        waiting.sort_by_key(|approval| (approval.requested_at, approval.id));
+        Ok(waiting)
+    }
+
+    /// Adds the artifacts, the digests and any earlier requesters to waiting approvals.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn review_approvals(
+        self,
+        approvals: Vec<WaitingApproval>,
+    ) -> Result<Vec<ApprovalReview>, ServiceError> {
+        // The read models must have the end of every step that the state had when the approvals were read.
+        let applied = self.await_history(Consistency::Local).await?;
+        self.await_folded(applied).await?;
+        let mut reviews = Vec::new();
+        for mut approval in approvals {
+            approval.requesters.extend(self.early_requesters(approval.tenant, approval.run).await?);
+            approval.requesters.sort_unstable();
+            approval.requesters.dedup();
+            reviews.push(self.review(approval)?);
+        }
+        Ok(reviews)
+    }
+
+    /// Returns one waiting approval.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; [`WorkflowRejection::NoApproval`] if the execution exists but does not wait for one.
+    pub async fn review_approval(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<ApprovalReview, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let approval = self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant())?;
+            WaitingApproval::of(replica, replica.execution(id).filter(|open| open.tenant == tenant)?, caller)
+        });
+        if let Some(review) = self.review_approvals(approval.into_iter().collect()).await?.pop() {
+            return Ok(review);
+        }
+        self.execution_service().find_execution(caller, id)?;
+        Err(NOT_WAITING.into())
+    }
+
+    /// Grants or rejects an approval.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn decide_approval(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        is_granted: bool,
+        input: DecisionInput,
+    ) -> Result<RecordedDecision, ServiceError> {
+        let row = match self.propose_decision(caller, id, is_granted, &input).await {
+            Ok(index) => self.task_service().recorded_execution(caller, index, id).await?,
+            Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
+                self.execution_service().execution(caller, id).await?
+            }
+            Err(error) => return Err(error),
+        };
+        recorded_decision(&row, caller, is_granted, input.digest)
+    }
+
+    /// Returns the log index of the decision.
+    async fn propose_decision(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        is_granted: bool,
+        input: &DecisionInput,
+    ) -> Result<u64, ServiceError> {
+        let review = self.review_approval(caller, id).await?;
+        review.approval.may_decide(caller, is_granted)?;
+        if input.digest.is_some_and(|digest| digest != review.subject.digest()) {
+            return Err(ApprovalError::DigestMismatch.into());
+        }
+        let comment = input.comment.as_deref().map(Arc::from);
+        let decision =
+            ApprovalDecision { execution: id, is_granted, comment, artifacts: review.subject.artifacts };
+        let request = Request::Workflow(WorkflowRequest::Decide(decision), Since);
+        Ok(self.execute(caller, Intent::Shared(request)).await?.index)
+    }
+
+    fn review(self, approval: WaitingApproval) -> Result<ApprovalReview, ServiceError> {
+        let rows = self.step_rows(approval.tenant, approval.run)?;
+        let mut executions = BTreeMap::new();
+        let mut kept = Vec::new();
+        for row in &rows {
+            let Occurrence::Step { step, item, .. } = row.occurrence else { continue };
+            let (Some(attempt), Some(planned)) =
+                (row.attempts.last(), approval.plan.steps.get(usize::from(step)))
+            else {
+                continue;
+            };
+            executions.insert((planned.name.clone(), item), row.id);
+            kept.push(StepArtifacts { step, item, artifacts: &attempt.artifacts });
+        }
+        let covered = covered_artifacts(&approval.plan, approval.position, kept);
+        let subject = ApprovalSubject { artifacts: artifacts_digest(&covered), ..approval.subject };
+        let artifacts = covered.into_iter().filter_map(|covered| {
+            let execution = *executions.get(&(covered.step.clone(), covered.item))?;
+            Some(ReviewedArtifact { covered, execution })
+        });
+        Ok(ApprovalReview { artifacts: artifacts.collect(), approval, subject })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_security::CustomRole;
+
+    use super::*;
+
+    #[test]
+    fn only_the_built_in_roles_of_a_tenant_include_lower_ones() {
+        let custom = CustomRole { name: "releaser".into(), permissions: Permission::ALL.to_vec() };
+        let roles: Vec<Role> = Role::BUILT_IN.into_iter().chain([Role::Custom(Arc::new(custom))]).collect();
+        let holders = |required: &str| -> Vec<&str> {
+            roles
+                .iter()
+                .filter(|role| has_role(std::slice::from_ref(role), required))
+                .map(Role::name)
+                .collect()
+        };
+        assert_eq!(holders("viewer"), ["viewer", "editor", "operator", "admin"]);
+        assert_eq!(holders("operator"), ["operator", "admin"]);
+        assert_eq!(holders("cluster-admin"), ["cluster-admin"]);
+        assert_eq!(holders("releaser"), ["releaser"]);
+        assert!(holders("operater").is_empty());
+    }
+}
