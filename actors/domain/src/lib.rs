@@ -8,12 +8,14 @@
 
 pub mod activity;
 pub mod alert;
+pub mod approval;
 pub mod codec;
 pub mod command;
 pub mod configuration;
 pub mod deadline;
 pub mod event;
 pub mod execution;
+pub mod hook;
 pub mod identifier;
 pub mod incident;
 pub mod json;

@@ -7,6 +7,7 @@
 //! Does not contain: fetching from a running node, which the command line does.
 
 mod alert;
+mod approval;
 mod archive;
 pub mod backup;
 mod blocks;
@@ -16,6 +17,7 @@ mod definition;
 mod event;
 mod export;
 pub mod fires;
+mod hook;
 mod interruption;
 pub mod json;
 pub mod merkle;
@@ -29,6 +31,7 @@ mod run;
 mod security;
 mod tenant;
 mod verify;
+mod workflow;
 
 #[cfg(test)]
 mod tests;

@@ -128,7 +128,8 @@ impl Proof {
             found: root.to_string(),
         };
         let record = found.filter(|_| root.to_string() == expected).ok_or_else(rewritten)?;
-        let approval = Decision::of(&record).map(|decision| Evidence::collect(archive, decision)).transpose()?;
+        let approval =
+            Decision::of(&record).map(|decision| Evidence::collect(archive, decision)).transpose()?;
         let (_, record) = pack(&[record]).pop().ok_or_else(rewritten)?;
         Ok(Self {
             tenant: name.into(),

@@ -44,6 +44,8 @@ struct Now {
     alerts: Vec<ActiveAlert>,
     /// The names of the notifications that have a failing destination; empty if there is none.
     failing_notifications: String,
+    /// How many approvals wait, as a sentence; empty if there is none.
+    approvals: String,
     failures: Vec<FailedExecution>,
     running: Vec<OpenExecutionRow>,
     next: Vec<(String, String, DisplayTime)>,
@@ -109,6 +111,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         facts: facts(&visitor).await?,
         alerts,
         failing_notifications,
+        approvals: super::approvals::summary(&visitor).await?,
         failures,
         running,
         next,

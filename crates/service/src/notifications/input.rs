@@ -139,7 +139,8 @@ pub fn notification(node: Node<'_>) -> Result<NotificationInput, Vec<ValidationE
 
 /// Approvals are announced where people read. A pager or a program expects only problems unless it asks for more.
 fn default_events(channel: &Channel) -> Vec<String> {
-    let is_read_by_people = matches!(channel, Channel::Email { .. } | Channel::Slack { .. } | Channel::Teams { .. });
+    let is_read_by_people =
+        matches!(channel, Channel::Email { .. } | Channel::Slack { .. } | Channel::Teams { .. });
     let approvals = is_read_by_people.then_some(APPROVAL_REQUESTED);
     Rule::DEFAULT_EVENTS.into_iter().chain(approvals).map(str::to_owned).collect()
 }

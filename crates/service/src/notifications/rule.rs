@@ -21,6 +21,9 @@ pub(super) const DESTINATION_FAILING: &str = "DestinationFailing";
 const CLUSTER_EVENTS: [&str; 6] =
     ["TokensRefused", "TokenKeysChanged", "MasterKeyRotated", "NodeAdded", "NodePromoted", "NodeRemoved"];
 
+/// A step of a workflow waits for a person.
+pub(super) const APPROVAL_REQUESTED: &str = "ApprovalRequested";
+
 /// An alert rule is violated.
 pub(super) const ALERT: &str = "AlertRaised";
 /// An alert was resolved.
@@ -28,7 +31,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 66] = [
+pub const EVENTS: [&str; 70] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -59,6 +62,7 @@ pub const EVENTS: [&str; 66] = [
     "TaskPriorityChanged",
     "RunCancelled",
     "RunTakenUp",
+    "WorkflowResumed",
     "BackfillStarted",
     "BackfillEnded",
     "BreakerOpened",
@@ -95,6 +99,9 @@ pub const EVENTS: [&str; 66] = [
     "NodeAdded",
     "NodePromoted",
     "NodeRemoved",
+    APPROVAL_REQUESTED,
+    "ApprovalGranted",
+    "ApprovalRejected",
 ];
 
 /// Selects the events that a notification reports.

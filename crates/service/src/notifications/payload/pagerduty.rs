@@ -18,7 +18,7 @@ const KEY_CHARS_MAX: usize = 255;
 
 /// Event types that must not page anyone. Outside an incident they resolve nothing either: their key would be
 /// that of the task's failure, which may still be open.
-const GOOD_NEWS: [&str; 10] = [
+const GOOD_NEWS: [&str; 11] = [
     "AlertDeleted",
     "BackfillEnded",
     "BreakerClosed",
@@ -29,6 +29,7 @@ const GOOD_NEWS: [&str; 10] = [
     "RunTakenUp",
     "TaskOnTime",
     "TaskResumed",
+    "WorkflowResumed",
 ];
 
 /// Builds the events of a message, in the order in which they must be sent: one for each subject.
@@ -41,6 +42,7 @@ pub(in crate::notifications) fn pagerduty(
     let actions: &[&str] = match message.phase {
         _ if message.is_test() => &["trigger", "resolve"],
         _ if message.is_resolution() => &["resolve"],
+        Phase::Notice if matches!(&*message.event, "ApprovalGranted" | "ApprovalRejected") => &["resolve"],
         Phase::Notice if GOOD_NEWS.contains(&&*message.event) => &[],
         _ => &["trigger"],
     };
@@ -76,7 +78,7 @@ fn event(routing_key: &str, action: &str, message: &Message, subject: &Subject) 
             "payload": {
                 "summary": shortened(&summary, SUMMARY_BYTES_MAX),
                 "source": format!("escapement/{}", message.tenant),
-                "severity": "error",
+                "severity": if is_about_approval(message) { "info" } else { "error" },
                 "timestamp": message.at.to_string(),
                 "custom_details": message.document_with(detail),
             },
@@ -86,6 +88,10 @@ fn event(routing_key: &str, action: &str, message: &Message, subject: &Subject) 
     message.render_to_fit(render, |event| event.len() <= EVENT_BYTES_MAX)
 }
 
+fn is_about_approval(message: &Message) -> bool {
+    message.event.starts_with("Approval")
+}
+
 fn dedup_key(message: &Message, subject: &Subject) -> String {
     let key = match &subject.incident {
         Some(incident) => incident.key.clone(),
@@ -93,6 +99,9 @@ fn dedup_key(message: &Message, subject: &Subject) -> String {
         None => {
             let name = if subject.name.is_empty() { &message.event } else { &subject.name };
             let about = subject.task.map_or_else(|| name.clone(), |task| task.to_string());
+            // A decision must resolve its own request, and not the task's failure or another approval.
+            let approval = subject.execution.filter(|_| is_about_approval(message));
+            let about = approval.map_or(about, |execution| execution.to_string());
             format!("{}/{}/{about}", message.tenant, message.notification)
         }
     };
