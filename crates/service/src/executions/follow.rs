@@ -223,7 +223,7 @@ pub(crate) fn unreachable_notice(attempt: &AttemptRow) -> OutputLine {
     let worker = &attempt.worker;
     let node = match worker {
         AttemptWorker::Node(node) => node.to_string(),
-        AttemptWorker::Outside(worker) => worker.to_string(),
+        AttemptWorker::Outside(_) | AttemptWorker::Cluster(_) => worker.to_string(),
     };
     OutputLine {
         attempt: number,
