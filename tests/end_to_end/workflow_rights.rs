@@ -143,6 +143,6 @@ fn a_workflow_is_refused_until_every_node_supports_it() {
     let development = on_format_14();
     let api = development.api();
     let refused = api.post("/api/scheduled-tasks", &workflow(json!({ "a": { "approval": {} } })));
-    assert!(refused.status >= 400 && refused.body.contains("upgrade"), "{refused:?}");
+    assert!(refused.status == 422 && refused.body.contains("requires format version 19"), "{refused:?}");
     assert!(items(&api.get("/api/scheduled-tasks")).is_empty());
 }
