@@ -54,6 +54,8 @@ pub struct Report {
     /// The statistics of the previous period.
     before: ExecutionAggregates,
     compliance: Option<Compliance>,
+    /// The lines on the flakiest test cases.
+    flaky_tests: Vec<String>,
 }
 
 impl ReportQuery {
@@ -102,7 +104,9 @@ impl Report {
         } else {
             None
         };
-        Ok(Self { tenant: caller.tenant().to_owned(), query, now, before, compliance })
+        let tasks: Vec<_> = now.tasks.iter().map(|(task, ..)| *task).collect();
+        let flaky_tests = service.test_result_service().report_lines(caller, &tasks, (from, to)).await?;
+        Ok(Self { tenant: caller.tenant().to_owned(), query, now, before, compliance, flaky_tests })
     }
 
     /// A one-line summary.
@@ -117,7 +121,7 @@ impl Report {
 }
 
 impl Report {
-    /// The sections after the statistics: missed objectives, the most costly tasks, and compliance.
+    /// The sections after the statistics: missed objectives, flaky tests, the most costly tasks, and compliance.
     fn sections(&self) -> Vec<(String, Vec<String>)> {
         let costly = self.now.clone().by_cost().tasks.into_iter().take(COSTLIEST_TASKS);
         let costly: Vec<String> = costly
@@ -135,7 +139,9 @@ impl Report {
         let costly = (!costly.is_empty()).then(|| ("Top programs by CPU time".to_owned(), costly));
         let examined = self.compliance.iter().flat_map(findings);
         let examined = examined.map(|(heading, lines)| (heading.to_owned(), lines));
-        self.missed().into_iter().chain(costly).chain(examined).collect()
+        let flaky = (!self.flaky_tests.is_empty())
+            .then(|| ("Flakiest test cases".to_owned(), self.flaky_tests.clone()));
+        self.missed().into_iter().chain(flaky).chain(costly).chain(examined).collect()
     }
 
     /// The tasks whose success rate is below the objective.
