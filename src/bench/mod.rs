@@ -27,6 +27,7 @@ mod soak;
 mod statistics;
 mod storage;
 mod target;
+mod workflows;
 
 use std::path::PathBuf;
 
@@ -66,11 +67,13 @@ const EXAMPLES: &str = "Examples:
   escapement bench programs --tasks 1000
   escapement bench idle --clients 10000 --seconds 30
   escapement bench storage --rate 100 --seconds 600
+  escapement bench matrix --tasks 10000
+  escapement bench steps --nodes 3
   escapement bench soak --nodes 3 --seconds 3600
 
 Prints one JSON object. Fields that a benchmark does not measure are null. `limit` is the hardware baseline, measured in the same run on the same data directory: the latency of a 256-byte write with fdatasync, and of a loopback round trip. `ratio` is `per_second` divided by the disk's sequential sync rate (1,000 / fsync_p50_ms); above 1, the log shares syncs among commands.
 
-In `calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
+In `calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
 
 `lost` counts occurrences without an execution and acknowledged tasks that are missing; `doubled` counts duplicates. The exit status is 1 if there are any, if a fire was early, or if a process is left after all executions have finished. It is also 1 if, in `soak`, the file descriptors, threads or memory of a node keep growing; `resources` shows them for each node.
 
@@ -86,7 +89,7 @@ pub struct BenchCommand {
     /// How many nodes to start
     #[arg(long, default_value = "1", value_parser = parse_nodes)]
     nodes: u64,
-    /// Number of tasks to create [calls, fires, memory, restart, running, programs]
+    /// Number of tasks to create [calls, fires, memory, restart, running, programs], or of items [matrix]
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
     tasks: u64,
     /// Number of connections that create tasks or wait for work [creates, idle]
@@ -96,7 +99,7 @@ pub struct BenchCommand {
     #[arg(long, default_value = "1000", default_value_if("bench", "soak", "100"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     rate: u64,
-    /// Duration of the run [creates, lateness, idle, storage; soak: 600 by default]
+    /// Duration of the run [creates, lateness, idle, storage, steps; soak: 600 by default]
     #[arg(long, default_value = "10", default_value_if("bench", "soak", "600"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
@@ -137,6 +140,10 @@ enum Bench {
     Reads,
     /// Growth of file descriptors, threads and memory under constant load
     Soak,
+    /// Time to run a workflow with one matrix of up to 10,000 items
+    Matrix,
+    /// Time from one step of a workflow to the next, in a chain of 50
+    Steps,
 }
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
@@ -229,6 +236,8 @@ impl BenchCommand {
             Bench::Calls => calls::measure(load, self.tasks, &mut report).await?,
             Bench::Fires => fires::measure(load, self.tasks, &mut report).await?,
             Bench::Creates => creates::measure(load, self.clients, self.seconds, &mut report).await?,
+            Bench::Matrix => workflows::measure_matrix(load, self.tasks, &mut report).await?,
+            Bench::Steps => workflows::measure_steps(load, self.seconds, &mut report).await?,
             Bench::Reads => reads::measure(load, self.clients, self.seconds, &mut report).await?,
             Bench::Lateness => lateness::measure(load, self.rate, self.seconds, &mut report).await?,
             Bench::Storage => storage::measure(load, self.rate, self.seconds, &mut report).await?,

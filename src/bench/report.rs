@@ -34,6 +34,10 @@ pub(super) struct Report {
     pub(super) ready_ms: Option<f64>,
     /// From the start of the processes until a linearizable read succeeds.
     pub(super) first_answer_ms: Option<f64>,
+    /// The median time that a single client waits for a write.
+    pub(super) commit_p50_ms: Option<f64>,
+    /// The time from one step of a workflow to the next, divided by `commit_p50_ms`.
+    pub(super) commits_per_step: Option<f64>,
     /// Peak number of concurrent attempts.
     pub(super) at_once: Option<u64>,
     /// Processes left after all executions had finished.
@@ -75,6 +79,8 @@ impl Report {
             &mut self.first_answer_ms,
             &mut self.memory_mib,
             &mut self.memory_peak_mib,
+            &mut self.commit_p50_ms,
+            &mut self.commits_per_step,
             &mut self.ratio,
         ];
         for metric in metrics {

@@ -238,7 +238,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::fetch`].
-    pub(super) async fn fetch_all<T: DeserializeOwned>(&self, request: &Request) -> Result<Vec<T>, Failure> {
+    pub(crate) async fn fetch_all<T: DeserializeOwned>(&self, request: &Request) -> Result<Vec<T>, Failure> {
         let mut items = Vec::new();
         let mut cursor = None;
         loop {

@@ -7,8 +7,8 @@ use super::failure::Failure;
 use super::screen::Screen;
 use super::task::{self, TaskCommand};
 use super::{
-    alert, apply, approval, breaker, calendar, cluster, concurrency, execution, export, legal_hold, logs, notification,
-    overview, publication, quota, report, run, secret, statistics, tenant, test_results, user,
+    alert, apply, approval, breaker, calendar, cluster, concurrency, execution, export, legal_hold, logs,
+    notification, overview, publication, quota, report, run, secret, statistics, tenant, test_results, user,
 };
 
 #[derive(Debug, Subcommand)]

@@ -47,9 +47,9 @@ mod forecast;
 #[allow(dead_code, reason = "the harness is shared with the fault tests")]
 mod harness;
 mod health;
+mod hooks;
 #[cfg(feature = "oidc")]
 mod identity_provider;
-mod hooks;
 mod importing;
 mod incidents;
 mod isolation;

@@ -18,7 +18,7 @@ pub use self::changing::{Changed, TaskChange, TaskChanges};
 pub use self::claim::ExecutionClaim;
 pub use self::client::{Client, Idempotency};
 pub use self::planning::{Replanned, SetBack};
-pub use self::reopening::{ExecutionSelection, RecalledRun, RecalledStep, Reopening};
+pub use self::reopening::{ExecutionSelection, RecalledRun, RecalledSkip, RecalledStep, Reopening};
 pub use self::results::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 
 use crate::alert::AlertRequest;
@@ -416,6 +416,8 @@ pub enum Request {
     Monitor(crate::monitor::MonitorRequest),
     /// Starts a task with parameters, or decides an approval.
     Workflow(crate::workflow::WorkflowRequest, Since<19>),
+    /// Changes a hook, or publishes a delivery to one.
+    Hook(crate::hook::HookRequest, Since<19>),
 }
 
 /// An override of one future occurrence.

@@ -9,7 +9,8 @@ use escapement_domain::execution::artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{Incarnation, NodeId};
 use escapement_domain::limits::{
-    COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX, STEP_RESULTS_BYTES_MAX,
+    COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX,
+    STEP_RESULTS_BYTES_MAX,
 };
 use escapement_domain::task::sealed::Sealed;
 
@@ -165,8 +166,8 @@ fn truncate(text: &str, limit: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::limits::RESULT_BYTES_MAX;
     use escapement_domain::identifier::{ExecutionId, TenantId};
+    use escapement_domain::limits::RESULT_BYTES_MAX;
     use escapement_domain::timestamp::Timestamp;
 
     use super::*;
@@ -204,7 +205,8 @@ mod tests {
     #[test]
     fn a_result_that_is_too_long_becomes_a_string_of_its_beginning() {
         let long = format!("[\"{}\"]", "é".repeat(RESULT_BYTES_MAX));
-        let AttemptOutcome::Succeeded(Some(kept)) = outcome_of(AttemptEnd::Succeeded { result: Some(long) }, RESULT_BYTES_MAX)
+        let AttemptOutcome::Succeeded(Some(kept)) =
+            outcome_of(AttemptEnd::Succeeded { result: Some(long) }, RESULT_BYTES_MAX)
         else {
             panic!("it succeeded with a result");
         };

@@ -97,7 +97,7 @@ pub(crate) fn order(action: Action) -> AttemptOrder {
         correlation_id: "4bf92f3577b34da6a3ce929d0e0e4736".into(),
         retry_items: None,
         without_cause: false,
-values: None,
-result_bytes_max: RESULT_BYTES_MAX,
+        values: None,
+        result_bytes_max: RESULT_BYTES_MAX,
     }
 }

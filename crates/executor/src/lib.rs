@@ -47,7 +47,10 @@ pub use lease_token::LeaseToken;
 pub use parameters::{ParameterSchema, count_patterns, with_checked_values};
 pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
-pub use secrets::{IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references, with_secrets};
+pub use secrets::{
+    IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
+    with_secrets,
+};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;
@@ -134,7 +137,8 @@ pub fn executors(
         })
     };
     let runner = ActionRunner { http: http.clone(), process: process.clone(), clock: Arc::clone(clock) };
-    let checked = |inner: Arc<dyn Executor>| Arc::new(parameters::ValueChecker { inner, clock: Arc::clone(clock) });
+    let checked =
+        |inner: Arc<dyn Executor>| Arc::new(parameters::ValueChecker { inner, clock: Arc::clone(clock) });
     let executors = Executors {
         http: checked(opening(Arc::new(http))),
         process: checked(opening(Arc::new(process))),

@@ -484,7 +484,8 @@ impl Attempt {
         }
         transcript.finish();
         let has_named_items = failed_items.is_some();
-        let mut finished = Finished { usage, ..end(stopped, last, result, failed_items.flatten(), transcript).into() };
+        let mut finished =
+            Finished { usage, ..end(stopped, last, result, failed_items.flatten(), transcript).into() };
         if let Some(writer) = writer {
             let reports = ReportReader::of(order, has_named_items, transcript.mask());
             let cancelled = cancel.cancelled().then(|()| tokio::time::sleep(GRACE_FOR_ARTIFACTS));

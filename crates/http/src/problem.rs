@@ -15,10 +15,10 @@ use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{JsonError, ValidationError};
 use escapement_responses::problem::FieldError;
 use escapement_security::TokenError;
-use escapement_service::workflows::approvals::ApprovalError;
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::ClusterError;
 use escapement_service::read_models::HistoryError;
+use escapement_service::workflows::approvals::ApprovalError;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -29,6 +29,7 @@ pub mod schedules;
 pub mod secrets;
 mod submit;
 pub mod tasks;
+pub mod test_results;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;

@@ -33,7 +33,9 @@ pub use encryption::{
     ENCRYPTED_SINCE, EncryptionError, keys_at_rest, keys_from_recorded_master_key, keys_of_node,
     master_key_of,
 };
-pub use files::{ArchiveLocation, ArtifactStoreOptions, DiskArtifacts, DiskFiles, MemoryFiles, files_conformance};
+pub use files::{
+    ArchiveLocation, ArtifactStoreOptions, DiskArtifacts, DiskFiles, MemoryFiles, files_conformance,
+};
 pub use key_copies::repair_key_copies;
 pub use memory::MemoryStorage;
 pub use opening::{OpenError, StorageOptions};

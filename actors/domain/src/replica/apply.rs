@@ -148,7 +148,7 @@ impl<'a> ApplyContext<'a> {
         let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
-        if let Some(task) = task.filter(|task| task.rules.has_parameters) {
+        if let Some(task) = task.filter(|task| task.rules.has_parameters || task.rules.is_workflow()) {
             self.replica.bind_parameters(task, &mut event);
         }
         let stream = slot.map(|_| {
@@ -341,6 +341,7 @@ impl<'a> ApplyContext<'a> {
             Request::Security(request) => self.apply_security_request(request),
             Request::Notification(request) => self.notify(request),
             Request::LegalHold(request) => self.hold(request),
+            Request::Hook(request, _) => self.hook(request),
             Request::Alert(request) => self.alert(request),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),

@@ -64,6 +64,7 @@ impl Replica {
             Event::Security(event) => self.evolve_security(record, event),
             Event::Notification(event) => self.evolve_notifications(record, event),
             Event::LegalHold(event) => self.evolve_legal_holds(record, event),
+            Event::Hook(event, _) => self.evolve_hooks(record, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Deadline(event) => self.deadlines.evolve(header.tenant, event),
@@ -207,6 +208,7 @@ impl Replica {
             Event::TaskSkipped { occurrence: Occurrence::Step { .. }, .. } => {}
             Event::TaskSkipped { slot, task, execution, occurrence, scheduled_at, next, .. } => {
                 self.settle_occurrence(*slot, *occurrence, *next, 0);
+                self.expire_join_outcomes(record.header.tenant, *task, *occurrence, None);
                 self.chains.skipped(*task, *execution, *occurrence, record.header.sequence);
                 let last = LastExecution {
                     id: *execution,
@@ -415,7 +417,7 @@ impl Replica {
             self.workflows.forget(id);
         }
         self.backfill_execution_ended(open.occurrence);
-        self.chains.ended(&open, status, result_in(&record.event), record.header.sequence);
+        self.end_in_chain(&open, status, result_in(&record.event), record.header.sequence);
         self.publications.ended(open.occurrence);
         let Some(task) = self.tasks.get_mut(open.slot).filter(|task| task.id == open.task) else { return };
         match status {

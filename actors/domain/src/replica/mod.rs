@@ -24,6 +24,7 @@ pub mod corrections;
 pub mod deadlines;
 mod evolve;
 mod executions;
+pub mod hooks;
 mod incidents;
 mod index;
 mod interning;
@@ -141,6 +142,7 @@ pub struct Replica {
     security: Security,
     notifications: Notifications,
     legal_holds: LegalHolds,
+    hooks: hooks::Hooks,
     alerts: Alerts,
     monitors: Monitors,
     /// The configuration that each node reported.
@@ -197,6 +199,7 @@ impl Default for Replica {
             security: Security::default(),
             notifications: Notifications::default(),
             legal_holds: LegalHolds::default(),
+            hooks: hooks::Hooks::default(),
             alerts: Alerts::default(),
             monitors: Monitors::default(),
             settings: BTreeMap::new(),
@@ -380,6 +383,7 @@ impl Replica {
     pub fn left_over(&self) -> bool {
         self.bulks.values().any(Bulk::committed)
             || self.chains.left_over()
+            || self.ready_backfills().next().is_some()
             || self.workflows.left_over()
             || self.queue.next_workflow().is_some()
             || self.publications.left_over()

@@ -80,6 +80,7 @@ impl Step {
 
 /// What a step does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "most steps have an action")]
 pub enum StepWork {
     /// It runs an action, which is not a workflow.
     Action(Action),

@@ -204,6 +204,7 @@ impl World {
             run: None,
             binding: None,
             workflow: None,
+            skip: None,
         };
         self.client(tenant, Request::RetryExecution(Box::new(reopening)))
     }
@@ -294,6 +295,7 @@ impl World {
             run: None,
             binding: None,
             workflow: None,
+            skip: None,
         };
         // Most picked executions are still open or belong to another tenant; such a retry is refused.
         let _ = self.client(tenant, Request::RetryExecution(Box::new(reopening)));

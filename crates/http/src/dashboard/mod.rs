@@ -26,8 +26,8 @@ mod output;
 #[cfg(feature = "oidc")]
 mod provider_sign_in;
 mod report;
-mod run_steps;
 mod run_form;
+mod run_steps;
 mod runs;
 mod session;
 mod strip;

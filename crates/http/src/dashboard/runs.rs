@@ -49,6 +49,8 @@ struct ExecutionPage {
     /// What the buttons call it.
     noun: &'static str,
     has_tests: bool,
+    has_artifacts: bool,
+    awaits_approval: bool,
     may_cancel: bool,
     may_retry: bool,
     /// Whether it was skipped by its condition, which only a forced retry overrides.
@@ -78,6 +80,9 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let step = step_heading(&row);
     let may_retry_step = step.is_none() || run_steps.as_ref().is_some_and(|run| run.may_retry);
     let page = ExecutionPage {
+        has_artifacts: row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty())
+            || step.is_none() && run_steps.is_some(),
+        awaits_approval: service.workflow_service().awaits_approval(row.id),
         noun: match (&step, &run_steps) {
             (Some(_), _) => "step",
             (None, Some(_)) => "run",

@@ -99,6 +99,7 @@ struct TaskPage {
     run_label: Option<&'static str>,
     may_operate: bool,
     may_change: bool,
+    has_tests: bool,
     is_paused: bool,
     /// The time that the user asked about, and its explanation.
     requested_time: String,
@@ -315,6 +316,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         definition: format!("{definition:#}"),
         may_operate: visitor.may_operate(&task.owner),
         may_change: visitor.caller.may_change(&task.owner).is_ok(),
+        has_tests: escapement_service::test_results::has_junit(&task.definition.action),
         requested_time,
         explanation: explained.instant.map_or_else(String::new, |instant| instant.explanation),
         is_paused: task.state == TaskState::Paused,
@@ -341,11 +343,6 @@ fn paused_until(until: &DisplayTime, reason: Option<&str>) -> String {
 
 fn back(id: TaskId) -> actix_web::HttpResponse {
     see_other(&format!("/tasks/{id}"))
-}
-
-pub(super) async fn run(visitor: Visitor) -> Page {
-    let run = visitor.call.service.task_service().run_task(&visitor.caller, visitor.call.task()?).await?;
-    Ok(see_other(&format!("/executions/{}", run.id)))
 }
 
 /// The pause form: end time and reason, both optional.

@@ -73,7 +73,12 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         LabelOfTask,
         "get_task list_next_fires explain_task list_task_events list_changed_occurrences list_backfills",
     ),
-    (Bearer, "tasks.read", LabelOfExecution, "get_execution list_execution_logs list_artifacts download_artifact"),
+    (
+        Bearer,
+        "tasks.read",
+        LabelOfExecution,
+        "get_execution list_execution_logs list_artifacts download_artifact",
+    ),
     (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests"),
     (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history"),
     (Bearer, "tasks.read", AnyLabel, "list_approvals"),

@@ -13,6 +13,7 @@ mod fires;
 mod forecast;
 mod forwarding;
 mod gates;
+mod hooks;
 mod leasing;
 mod matrix;
 mod middleware;
@@ -26,6 +27,7 @@ mod revocation;
 mod runs;
 mod security;
 mod server;
+mod skipped_steps;
 mod statistics;
 mod tasks;
 

@@ -199,6 +199,14 @@ fn recorded_decision(
 }
 
 impl WorkflowService<'_> {
+    /// Whether an execution is an approval that nobody has decided yet.
+    #[must_use]
+    pub fn awaits_approval(self, id: ExecutionId) -> bool {
+        self.deps
+            .machine
+            .read(|replica| replica.execution(id).is_some_and(|open| replica.approval_of(open).is_some()))
+    }
+
     /// Returns the approvals that wait, oldest first.
     ///
     /// # Errors

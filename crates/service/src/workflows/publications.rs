@@ -61,7 +61,7 @@ impl WorkflowService<'_> {
             Occurrence::Event(event) => self.published(row.tenant, event, row.scheduled_at)?,
             Occurrence::Joined { .. } => self.joined_ends(row)?,
             // The run carries the predecessors' results.
-            Occurrence::After { .. } => None,
+            Occurrence::After { .. } | Occurrence::Step { .. } => None,
             Occurrence::Scheduled(_)
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }

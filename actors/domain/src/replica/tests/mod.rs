@@ -6,9 +6,12 @@ mod backfills;
 mod bounds;
 mod breakers;
 mod calendars;
+mod chain_backfills;
 mod chain_bounds;
+mod chain_joins;
 mod chain_properties;
 mod chain_runs;
+mod chain_skips;
 mod chains;
 mod changing;
 mod clock_corrections;
@@ -18,6 +21,7 @@ mod events;
 mod exactly_once;
 mod failures;
 mod fairness;
+mod hooks;
 mod incidents;
 mod leases;
 mod legal_holds;
@@ -43,6 +47,7 @@ mod security;
 mod tenants;
 mod unattended;
 mod window;
+mod workflows;
 
 use std::sync::Arc;
 
@@ -236,8 +241,16 @@ impl World {
         self.reports += 1;
         let at = Timestamp(self.now);
         let tenant = self.tenant();
-        let result =
-            AttemptResult { execution, tenant, token, started_at: at, finished_at: at, outcome, usage: None };
+        let result = AttemptResult {
+            execution,
+            tenant,
+            token,
+            started_at: at,
+            finished_at: at,
+            outcome,
+            usage: None,
+            artifacts: Vec::new(),
+        };
         let (node, incarnation) = worker;
         let report = Report { node, incarnation, sequence: self.reports, results: vec![result] };
         self.scheduler(Request::Report(report))

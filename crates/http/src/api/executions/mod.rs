@@ -225,7 +225,8 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     parameters.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    let row = call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
+    let row =
+        call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))

@@ -240,7 +240,16 @@ pub(super) fn ended_without_worker(
     failure: Option<(FailureClass, String)>,
 ) -> AttemptEnded {
     let (failure, error) = failure.map(|(class, error)| (class, error.into())).unzip();
-    AttemptEnded { token: 0, started_at, finished_at, failure, error, failed_items: None, usage: None, artifacts: Vec::new() }
+    AttemptEnded {
+        token: 0,
+        started_at,
+        finished_at,
+        failure,
+        error,
+        failed_items: None,
+        usage: None,
+        artifacts: Vec::new(),
+    }
 }
 
 /// A step's position as it is stored. A definition is too short to have more steps.

@@ -1,0 +1,354 @@
+//! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::codec::Since;
+use crate::command::Reopening;
+use crate::record::Hash;
+use crate::replica::placement::{ConcurrencyLimit, WaitsFor};
+use crate::task::parameters::Parameter;
+use crate::workflow::{
+    self, Approval, ApprovalDecision, Axis, KeptStep, RecalledWorkflow, RetryFrom, Step, StepWork, When,
+    WorkflowRejection, WorkflowRequest,
+};
+
+const TASK: TaskId = TaskId(1);
+
+fn reading(name: &str, needs: &[&str], reference: &str) -> Step {
+    let action = Action::Builtin { operation: Operation::Noop, parameters: Some(format!("\"{reference}\"")) };
+    Step {
+        needs: needs.iter().map(|need| (*need).into()).collect(),
+        ..Step::new(name, StepWork::Action(action))
+    }
+}
+
+fn step(name: &str, needs: &[&str]) -> Step {
+    reading(name, needs, "")
+}
+
+fn when(when: When, name: &str, needs: &[&str]) -> Step {
+    Step { when, ..step(name, needs) }
+}
+
+fn approval(needs: &[&str]) -> Step {
+    let approval = Approval { role: None, not_requester: true, expires: Some(Span::seconds(60)) };
+    Step { work: StepWork::Approval(approval), ..step("approve", needs) }
+}
+
+fn over(axis: Axis, base: Step) -> Step {
+    Step { matrix: [("n".into(), axis)].into(), ..base }
+}
+
+fn workflow(steps: Vec<Step>) -> Definition {
+    Definition::new("release", Trigger::Manual, Action::Workflow { steps, since: Since })
+}
+
+fn release() -> Definition {
+    workflow(vec![
+        step("build", &[]),
+        over(Axis::Values("[0,1,2]".into()), Step { max_parallel: Some(2), ..step("test", &["build"]) }),
+        approval(&["test"]),
+        reading("deploy", &["approve"], "{{steps.build.result}}"),
+        when(When::Failed, "roll-back", &["deploy"]),
+        when(When::Always, "announce", &["deploy"]),
+        when(When::Always, "clean-up", &["test"]),
+    ])
+}
+
+fn json(text: &str) -> Sealed {
+    Sealed::in_clear(text.into())
+}
+
+fn name_of(open: &Execution) -> Option<String> {
+    let binding = open.binding.as_ref()?;
+    Some(format!(
+        "{}{}",
+        binding.step.as_ref()?,
+        binding.matrix.as_ref().and_then(Sealed::text).unwrap_or("")
+    ))
+}
+
+impl World {
+    fn for_workflows(slots: u32) -> Self {
+        let mut world = Self::with_worker(slots);
+        world.scheduler(Request::AdoptFormat { version: workflow::FORMAT, since: Since }).expect("adopted");
+        world
+    }
+
+    fn started(definition: &Definition) -> (Self, ExecutionId) {
+        let mut world = Self::for_workflows(2_000);
+        world.create(1, definition, None);
+        let run = world.start_run();
+        (world, run)
+    }
+
+    fn start_run(&mut self) -> ExecutionId {
+        match self.client(Request::RunTask { task: TASK }) {
+            Ok(Accepted::Execution { execution, .. }) => execution,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The open steps, after checking that a fold and a snapshot give the same state.
+    fn open_steps(&self) -> String {
+        let mut folded = Replica::default();
+        self.records.iter().for_each(|record| folded.evolve(record));
+        assert_eq!(folded.state_hash(), self.replica.state_hash());
+        assert_eq!(restored(&self.replica).state_hash(), self.replica.state_hash());
+        let mut names: Vec<String> = self.open().iter().filter_map(|open| name_of(open)).collect();
+        names.sort();
+        names.join(" ")
+    }
+
+    fn open_step(&self, name: &str) -> Arc<Execution> {
+        self.open().into_iter().find(|open| name_of(open).as_deref() == Some(name)).expect(name)
+    }
+
+    /// Ends a step on a state that was restored from a snapshot, so that nothing derived is relied on.
+    fn end_step(&mut self, name: &str, outcome: AttemptOutcome) {
+        self.replica = restored(&self.replica);
+        self.report(self.open_step(name).id, outcome).expect("accepted");
+    }
+
+    fn succeed_steps(&mut self, names: &[&str]) {
+        names.iter().for_each(|name| self.end_step(name, AttemptOutcome::Succeeded(Some(json("7")))));
+    }
+
+    fn decide_as(
+        &mut self,
+        subject: &str,
+        execution: ExecutionId,
+        is_granted: bool,
+    ) -> Result<Accepted, Rejection> {
+        let decision = ApprovalDecision { execution, is_granted, comment: None, artifacts: Hash::of(b"") };
+        let mut command =
+            self.client_command("acme", Request::Workflow(WorkflowRequest::Decide(decision), Since));
+        if let Origin::Client(client) = &mut command.origin {
+            client.subject = subject.into();
+        }
+        self.apply(&command).outcome
+    }
+
+    fn skipped_steps(&self) -> String {
+        let skips = self.records.iter().filter_map(|record| match &record.event {
+            Event::TaskSkipped { binding: Some(binding), reason, .. } => {
+                Some(format!("{}:{}", binding.step.as_ref()?, reason.name()))
+            }
+            _ => None,
+        });
+        skips.collect::<Vec<_>>().join(" ")
+    }
+
+    fn retry_workflow(&mut self, before: &Execution, steps: Vec<KeptStep>, from: Option<RetryFrom>) {
+        let definition = Some(before.definition.clone());
+        let recalled = RecalledWorkflow { version: 1, definition, steps, from, requesters: Vec::new() };
+        let reopening = Reopening {
+            execution: before.id,
+            task: TASK,
+            occurrence: before.occurrence,
+            scheduled_at: before.scheduled_at,
+            status: status_of_last(self, TASK).expect("ended"),
+            attempts: before.attempts,
+            retry_items: None,
+            cause: None,
+            as_of: self.index,
+            run: None,
+            binding: None,
+            workflow: Some(Box::new(recalled)),
+            skip: None,
+        };
+        self.client(Request::RetryExecution(Box::new(reopening))).expect("retried");
+    }
+}
+
+fn kept(step: u16, status: Status) -> KeptStep {
+    KeptStep { step, status: Some(status), items: None, succeeded: Vec::new(), results: Vec::new() }
+}
+
+const ITEMS: [&str; 3] = [r#"test{"n":0}"#, r#"test{"n":1}"#, r#"test{"n":2}"#];
+
+fn awaiting_approval() -> (World, ExecutionId, ExecutionId) {
+    let (mut world, run) = World::started(&release());
+    world.succeed_steps(&["build"]);
+    assert_eq!(world.open_steps(), ITEMS[..2].join(" "), "max_parallel");
+    world.succeed_steps(&ITEMS);
+    world.succeed_steps(&["clean-up"]);
+    assert_eq!(world.open_steps(), "approve");
+    let approval = world.open_step("approve");
+    assert_eq!(world.replica.queue().waits_for(&approval), Some(WaitsFor::Approval));
+    (world, run, approval.id)
+}
+
+#[test]
+fn steps_run_in_order_and_read_the_results_of_ancestors() {
+    let (mut world, _, approval) = awaiting_approval();
+    let own = Rejection::Workflow(WorkflowRejection::OwnRequest, Since);
+    assert_eq!(world.decide_as("ann", approval, true), Err(own));
+    world.decide_as("bob", approval, true).expect("approved");
+    let values = world.replica.values_of(&world.open_step("deploy")).expect("a step");
+    let expected = r#"{"parameters":{},"matrix":{},"steps":{"build":{"status":"succeeded","result":7}}}"#;
+    assert_eq!(values.document, expected);
+    assert_eq!(status_of_last(&world, TASK), None, "steps are not in the task's history");
+    world.succeed_steps(&["deploy", "announce"]);
+    assert_eq!(world.skipped_steps(), "roll-back:condition");
+    assert_eq!((status_of_last(&world, TASK), world.open().len()), (Some(Status::Succeeded), 0));
+}
+
+#[test]
+fn nothing_follows_an_approval_that_is_rejected_or_has_expired() {
+    for expires in [false, true] {
+        let (mut world, _, approval) = awaiting_approval();
+        if expires {
+            world.now += 60_000;
+            assert!(
+                world.decide_as("bob", approval, true).is_err(),
+                "too late, although the timer has not fired"
+            );
+            world.scheduler(Request::WaitsOver(vec![(approval, Wait::Whole)])).expect("expired");
+        } else {
+            world.decide_as("ann", approval, false).expect("the requester may withdraw");
+        }
+        assert_eq!(world.skipped_steps(), "deploy:not_approved roll-back:not_approved announce:not_approved");
+        assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+    }
+}
+
+#[test]
+fn a_stopped_run_cleans_up_before_it_releases_its_resources() {
+    for (times_out, expected) in [(false, Status::Cancelled), (true, Status::TimedOut)] {
+        let mut world = World::for_workflows(10);
+        let gate = ConcurrencyLimit::Pool("staging".into());
+        world.client(Request::PutGate { gate, capacity: 1 }).expect("a pool");
+        let definition = Definition {
+            resources: [("staging".into(), 1)].into(),
+            overlap: Overlap::Allow,
+            execution_timeout: Some(Span::seconds(5)),
+            ..release()
+        };
+        world.create(1, &definition, None);
+        let (run, next) = (world.start_run(), world.start_run());
+        world.succeed_steps(&["build"]);
+        if times_out {
+            world.now += 5_000;
+            world.scheduler(Request::WaitsOver(vec![(run, Wait::Whole)])).expect("expired");
+        } else {
+            world.client(Request::CancelRun { run }).expect("cancelled");
+        }
+        ITEMS[..2].iter().for_each(|item| world.end_step(item, AttemptOutcome::Cancelled));
+        assert_eq!(world.open_steps(), "clean-up");
+        assert_eq!(world.replica.execution(next).expect("open").status(), Status::Queued);
+        world.succeed_steps(&["clean-up"]);
+        assert_eq!((status_of_last(&world, TASK), world.open_steps()), (Some(expected), "build".into()));
+    }
+}
+
+#[test]
+fn limits_of_one_leave_room_for_a_run_s_steps() {
+    let mut world = World::for_workflows(1);
+    for gate in [ConcurrencyLimit::Tenant, ConcurrencyLimit::Label("team=qa".into())] {
+        world.client(Request::PutGate { gate, capacity: 1 }).expect("a limit");
+    }
+    let labels = [("team".into(), "qa".into())].into();
+    world.create(1, &Definition { labels, max_concurrent: Some(1), ..workflow(vec![step("a", &[])]) }, None);
+    world.start_run();
+    world.succeed_steps(&["a"]);
+    assert_eq!(status_of_last(&world, TASK), Some(Status::Succeeded));
+}
+
+#[test]
+fn deleting_the_task_or_the_tenant_ends_its_runs() {
+    let (mut world, ..) = awaiting_approval();
+    world.client(Request::DeleteTask { task: TASK, expected_version: None }).expect("deleted");
+    assert_eq!((world.open_steps(), world.open().len()), (String::new(), 0));
+    let (mut world, run, _) = awaiting_approval();
+    world.replica.forget_tenant(world.tenant());
+    assert!(world.open().is_empty() && world.replica.workflow_run(run).is_none());
+}
+
+#[test]
+fn a_retry_repeats_the_failed_items_with_the_original_definition() {
+    let (mut world, run) = World::started(&release());
+    let before = world.replica.execution(run).expect("open").clone();
+    let changed = workflow(vec![step("other", &[])]);
+    let (rules, definition) = (Box::new(Rules::of(&changed)), Sealed::definition(&changed));
+    let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
+    world.client(update).expect("changed");
+    world.succeed_steps(&["build", ITEMS[0]]);
+    world.end_step(ITEMS[1], failed());
+    world.succeed_steps(&[ITEMS[2], "clean-up"]);
+    assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+    let tests = KeptStep { items: Some(3), succeeded: vec![0, 2], ..kept(1, Status::Failed) };
+    let skipped = (2..6).map(|step| kept(step, Status::Skipped));
+    let ended: Vec<KeptStep> =
+        [kept(0, Status::Succeeded), tests, kept(6, Status::Succeeded)].into_iter().chain(skipped).collect();
+
+    world.retry_workflow(&before, ended.clone(), Some(RetryFrom { step: 3, is_forced: true }));
+    assert_eq!(world.open().len(), 0, "force does not replace an approval");
+
+    let before = Execution { attempts: 2, ..(*before).clone() };
+    world.retry_workflow(&before, ended, None);
+    assert_eq!(world.open_steps(), ITEMS[1]);
+    world.succeed_steps(&[ITEMS[1]]);
+    assert_eq!(world.open_steps(), "approve clean-up");
+}
+
+#[test]
+fn a_matrix_comes_from_a_result() {
+    let definition = workflow(vec![
+        step("plan", &[]),
+        over(Axis::From("/steps/plan/result".into()), step("test", &["plan"])),
+        Step { condition: [("/steps/plan/result".into(), "[]".into())].into(), ..step("none", &["test"]) },
+    ]);
+    let list = |items: usize| format!("[{}]", vec!["1"; items].join(","));
+    for (result, started, status) in [
+        (list(10_000), 10_001, Status::Succeeded),
+        (list(0), 2, Status::Succeeded),
+        (list(10_001), 1, Status::Failed),
+        ("{}".to_owned(), 1, Status::Failed),
+    ] {
+        let (mut world, _) = World::started(&definition);
+        world.end_step("plan", AttemptOutcome::Succeeded(Some(json(&result))));
+        while !world.open().is_empty() {
+            world.scheduler(Request::Continue).expect("continued");
+            for open in world.open().iter().filter(|open| open.grant().is_some()) {
+                world.report(open.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+            }
+        }
+        let is_step_start = |event: &Event| event.is_of_step() && matches!(event, Event::TaskStarted { .. });
+        assert_eq!((world.count(is_step_start), status_of_last(&world, TASK)), (started, Some(status)));
+    }
+}
+
+#[test]
+fn a_given_value_precedes_the_cause_and_the_default() {
+    let parameter = |default: Option<&str>, from: Option<&str>| Parameter {
+        schema: "{}".into(),
+        default: default.map(str::to_owned),
+        from: from.map(str::to_owned),
+    };
+    let parameters = BTreeMap::from([
+        ("commit".into(), parameter(Some(r#""head""#), Some("/event/payload/after"))),
+        ("days".into(), parameter(Some("7"), None)),
+        ("due".into(), parameter(None, Some("/scheduled_at"))),
+    ]);
+    let trigger = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
+    let given = WorkflowRequest::Run { task: TASK, parameters: json(r#"{"days":1}"#) };
+    for (request, expected) in [
+        (
+            Request::PublishEvent { name: "push".into(), payload: json(r#"{"after":"abc"}"#) },
+            r#""abc","days":7"#,
+        ),
+        (Request::Workflow(given, Since), r#""head","days":1"#),
+    ] {
+        let mut world = World::for_workflows(1);
+        world.create(
+            1,
+            &Definition { parameters: parameters.clone(), trigger: trigger.clone(), ..definition() },
+            None,
+        );
+        world.client(request).expect("accepted");
+        let expected = format!(r#"{{"commit":{expected},"due":"{}"}}"#, Timestamp(world.now));
+        assert_eq!(world.only_open().parameters(), Some(expected.as_str()));
+    }
+}
