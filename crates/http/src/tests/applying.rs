@@ -18,7 +18,7 @@ fn start() -> Api {
 }
 
 fn after(name: &str, tasks: &[&str]) -> Value {
-    with(manual(name), json!({ "trigger": { "type": "after", "tasks": tasks } }))
+    with(manual(name), json!({ "trigger": { "type": "after", "tasks": tasks }, "overlap": "queue_all" }))
 }
 
 async fn apply(api: &Api, tasks: Value) -> Reply {

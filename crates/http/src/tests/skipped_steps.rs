@@ -31,7 +31,7 @@ async fn run(api: &Api, id: &str) -> (String, String) {
 
 #[actix_web::test]
 async fn a_run_whose_step_was_skipped_for_overlap_fails_and_can_be_retried() {
-    let api = Api::start();
+    let api = Api::start_with(None);
     let [test, _] = chain(&api).await;
     let (first, second) = (begin(&api, &test).await, begin(&api, &test).await);
     api.node.advance(5_000);
@@ -51,7 +51,7 @@ async fn a_run_whose_step_was_skipped_for_overlap_fails_and_can_be_retried() {
 
 #[actix_web::test]
 async fn saving_a_task_that_would_drop_work_warns() {
-    let api = Api::start();
+    let api = Api::start_with(None);
     let [test, deploy] = chain(&api).await;
     let listener = with(manual("listener"), json!({ "trigger": { "type": "event", "name": "push" } }));
     let warns = |task: &Value| task["warnings"].to_string().contains("/overlap: with `skip`");
@@ -62,7 +62,7 @@ async fn saving_a_task_that_would_drop_work_warns() {
 
 #[actix_web::test]
 async fn a_step_that_its_condition_skipped_needs_force_and_the_log_says_who_used_it() {
-    let api = Api::start();
+    let api = Api::start_with(None);
     let [test, _] = chain(&api).await;
     let id = begin(&api, &test).await;
     api.node.fail(id.parse().expect("a UUID"));
