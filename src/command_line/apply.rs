@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use escapement_documents::tasks::SKIPPED_STEP_WARNING;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::Task;
@@ -447,7 +448,10 @@ async fn plan(
         let path = ["api", "scheduled-tasks", "by-name", name, "plan"];
         match known.client.execute(&Request::post(path).idempotent().body(checked.to_string())).await {
             Ok(response) => {
-                let planned: TaskPlan<Value> = response.parse()?;
+                let mut planned: TaskPlan<Value> = response.parse()?;
+                // The node has seen only the substitute's trigger.
+                let drops_starts = follows_new && planned.task["overlap"] == "skip";
+                planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
                 planned
                     .warnings
                     .iter()

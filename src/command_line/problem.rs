@@ -72,6 +72,7 @@ impl Problem {
                 "pass a token with --token-file or ESCAPEMENT_TOKEN; a development node writes one to ./data/admin.token, \
                  and `escapement token mint` makes one with the cluster's key"
             }
+            403 if self.detail.contains("(not_requester)") => "ask another person to approve it",
             403 => "use a token with that role: `escapement token mint --role …`",
             404 => return self.not_found_advice(),
             409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",

@@ -184,6 +184,38 @@ const steps = {
       assert.notEqual(await page.title(), "taken", path);
     }
   },
+  "the run form and the approval form are not live, so they keep their input": async ({ page, browser, base, data }) => {
+    const body = JSON.stringify({ name: "release", trigger: { type: "manual" }, parameters: { days: { type: "integer", default: 7, minimum: 1 } }, steps: { gate: { approval: {} } } });
+    const headers = { Authorization: `Bearer ${readFileSync(join(data, "admin.token"), "utf8").trim()}`, "Content-Type": "application/json" };
+    const created = await fetch(`${base}/api/scheduled-tasks`, { method: "POST", headers, body });
+    assert.equal(created.status, 201);
+    const tab = await browser.newPage({ baseURL: base, storageState: await page.context().storageState() });
+    await tab.addInitScript(() => {
+      window.EventSource = class extends EventSource { constructor(url) { super(url); window.isLive = true; } };
+    });
+    const isLive = async () => {
+      await tab.waitForLoadState();
+      return tab.evaluate(() => window.isLive === true);
+    };
+    await tab.goto(`/tasks/${(await created.json()).id}/run`);
+    assert.equal(await isLive(), false, "the run form is live");
+    await tab.getByLabel("days").fill("0");
+    await tab.getByRole("button", { name: "Run now" }).click();
+    await tab.getByText("must be at least 1").first().waitFor();
+    assert.equal(await isLive(), false, "the refused run form is live");
+    assert.equal(await tab.getByLabel("days").inputValue(), "0");
+    await tab.getByLabel("days").fill("3");
+    await tab.getByRole("button", { name: "Run now" }).click();
+    const review = tab.getByRole("link", { name: "Review approval: gate" });
+    await review.waitFor();
+    assert.equal(await isLive(), true, "the run's page is not live");
+    await review.click();
+    await tab.getByLabel("Comment").waitFor();
+    assert.equal(await isLive(), false, "the approval form is live");
+    await tab.getByRole("button", { name: "Approve", exact: true }).click();
+    await tab.waitForURL(/\/executions\//);
+    await tab.close();
+  },
   "keys alone reach a task": async ({ page }) => {
     await page.goto("/");
     await page.keyboard.press("?");

@@ -270,7 +270,7 @@ impl Inner {
         let queued_at = self.clock.monotonic();
         let mut has_inputs = false;
         let ready = async {
-            let writer = self.prepare_artifacts(program).await?;
+            let writer = self.prepare_artifacts(program, transcript).await?;
             has_inputs = true;
             Ok::<_, String>((writer, Arc::clone(&self.starting).acquire_owned().await.ok()))
         };
@@ -311,10 +311,12 @@ impl Inner {
     async fn prepare_artifacts(
         &self,
         program: &Program<'_>,
+        transcript: &Transcript,
     ) -> Result<Option<Box<dyn ArtifactWriter>>, String> {
         let exchange = self.exchange.get();
         if let Some(exchange) = exchange.filter(|_| program.order.execution.is_step()) {
-            fetch_inputs(exchange, program.order, program.directory, program.identity.run_as).await?;
+            fetch_inputs(exchange, program.order, program.directory, program.identity.run_as, transcript)
+                .await?;
         }
         program
             .wanted()

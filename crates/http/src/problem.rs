@@ -132,6 +132,11 @@ impl Problem {
         Self::new(StatusCode::NOT_FOUND, "not_found", "Not found", detail)
     }
 
+    /// A body that exceeds the limit of its route.
+    pub(crate) fn too_large(detail: &str) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Content too large", detail)
+    }
+
     /// An unsupported content type or encoding.
     pub(crate) fn unsupported(detail: impl Into<String>) -> Self {
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
@@ -287,6 +292,12 @@ impl From<ServiceError> for Problem {
             | ServiceError::NoSuchCalendar { .. }
             | ServiceError::NoTaskNamed { .. }
             | ServiceError::NoSuchTenant => Self::not_found(error.to_string()),
+            ServiceError::DamagedArtifact { .. } => Self::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "artifact_damaged",
+                "Artifact damaged",
+                error.to_string(),
+            ),
             ServiceError::SeveralNamed { .. } => {
                 Self::new(StatusCode::CONFLICT, "ambiguous_name", "Ambiguous name", error.to_string())
             }

@@ -44,7 +44,7 @@ macro_rules! permissions {
 }
 
 permissions! {
-    Read, "tasks.read", Viewer, "Read tasks, executions, output, queues, calendars and counts, and the state of the cluster";
+    Read, "tasks.read", Viewer, "Read tasks, executions, output, artifacts, queues, calendars and counts, and the state of the cluster";
     CreateTasks, "tasks.create", Editor, "Create tasks";
     ChangeOwnTasks, "tasks.change-own", Editor, "Change and delete own tasks";
     OperateOwnTasks, "tasks.operate-own", Editor, "Run, pause and backfill own tasks; cancel and retry their executions";

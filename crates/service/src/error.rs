@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::SubmitError;
 use escapement_domain::codec::CodecError;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{NodeId, TaskId};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::plan::TimetableError;
 use escapement_formats::json::{ValidationError, shown};
@@ -49,6 +49,17 @@ pub enum ServiceError {
     NoSuchArtifact {
         /// Which artifact, and why it is missing.
         reason: String,
+    },
+    /// The stored content of an artifact is damaged, or its disk or archive failed.
+    #[error(
+        "the artifact `{}` is damaged or missing on node {node}; run its step or task again",
+        shown(path)
+    )]
+    DamagedArtifact {
+        /// Its path.
+        path: Arc<str>,
+        /// The node that stored it.
+        node: NodeId,
     },
     /// There is no such calendar for this tenant.
     #[error("there is no calendar `{name}`")]

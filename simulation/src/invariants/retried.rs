@@ -135,7 +135,9 @@ impl RetryState {
             GiveUpCause::QueueTimeout => self.rules.queue_timeout.is_some(),
             GiveUpCause::NoPing { .. } => false,
             GiveUpCause::StepFailed { .. } => self.rules.is_workflow(),
-            GiveUpCause::Rejected { .. } => matches!(self.rules.requirement, Requirement::Approval { .. }),
+            GiveUpCause::Rejected { .. } | GiveUpCause::ApprovalExpired { .. } => {
+                matches!(self.rules.requirement, Requirement::Approval { .. })
+            }
             GiveUpCause::OutcomeUnknown => ended.is_some_and(|ended| self.may_have_been_done(ended)),
         };
         fits.then_some(()).ok_or_else(|| format!("gives up for {cause:?} at failure {failures} of {limit}"))

@@ -507,6 +507,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         | ServiceError::Approval(_)
         | ServiceError::NoSuchTenant
         | ServiceError::NoSuchArtifact { .. }
+        | ServiceError::DamagedArtifact { .. }
         | ServiceError::NoTaskNamed { .. }
         | ServiceError::SeveralNamed { .. }
         | ServiceError::Unknown

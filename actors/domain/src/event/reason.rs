@@ -216,6 +216,11 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// It is an approval, and nobody decided in time.
+    ApprovalExpired {
+        /// The format version that added this variant.
+        since: Since<19>,
+    },
 }
 
 impl GiveUpCause {
@@ -231,6 +236,7 @@ impl GiveUpCause {
             Self::OutcomeUnknown => "outcome_unknown",
             Self::StepFailed { .. } => "step_failed",
             Self::Rejected { .. } => "rejected",
+            Self::ApprovalExpired { .. } => "approval_expired",
         }
     }
 
@@ -244,6 +250,7 @@ impl GiveUpCause {
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
             Self::StepFailed { .. } => "a step of the workflow failed",
             Self::Rejected { .. } => "the approval was rejected",
+            Self::ApprovalExpired { .. } => "nobody decided before the approval expired (expires)",
             Self::NoPing { .. } => "the monitored job sent no ping in time",
             Self::OutcomeUnknown => {
                 "the outcome of the attempt is unknown, and it may run at most once (delivery: at_most_once)"

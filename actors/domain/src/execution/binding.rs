@@ -1,5 +1,6 @@
 //! The values that are fixed when an execution is created.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -15,4 +16,6 @@ pub struct Binding {
     pub step: Option<Arc<str>>,
     /// Its item of the step's matrix, as a JSON object.
     pub matrix: Option<Sealed>,
+    /// For a workflow: who started it, published its event, or started or retried the chain that led to it.
+    pub requesters: BTreeSet<Arc<str>>,
 }

@@ -121,6 +121,14 @@ pub(crate) fn stopped(execution: &Execution, cause: CancelCause, ended: Option<A
     let task = execution.task;
     let id = execution.id;
     match cause {
+        CancelCause::OutOfTime if matches!(execution.rules.requirement, Requirement::Approval { .. }) => {
+            Event::TaskTimedOut {
+                task,
+                execution: id,
+                ended,
+                cause: GiveUpCause::ApprovalExpired { since: Since },
+            }
+        }
         CancelCause::OutOfTime => {
             Event::TaskTimedOut { task, execution: id, ended, cause: GiveUpCause::ExecutionTimeout }
         }

@@ -149,7 +149,7 @@ impl<'a> ApplyContext<'a> {
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
         if let Some(task) = task.filter(|task| task.rules.has_parameters || task.rules.is_workflow()) {
-            self.replica.bind_parameters(task, &mut event);
+            self.replica.bind_parameters(task, self.client, &mut event);
         }
         let stream = slot.map(|_| {
             let stream = task.map(|task| task.stream).unwrap_or_default();

@@ -1,10 +1,14 @@
-//! Fixes the values of a task's parameters in the event that creates or reopens an execution.
+//! Fixes the values of a task's parameters, and a workflow's requesters, in the event that creates or
+//! reopens an execution.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Replica;
+use crate::command::Client;
 use crate::event::Event;
 use crate::execution::binding::Binding;
+use crate::execution::state::Occurrence;
 use crate::json::Json;
 use crate::task::parameters;
 use crate::task::sealed::Sealed;
@@ -12,8 +16,12 @@ use crate::task::state::Task;
 
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
-    /// A workflow always gets values, by which the read models know to record who started it.
-    pub(super) fn bind_parameters(&self, task: &Task, event: &mut Event) {
+    /// A workflow also gets its requesters, of which `client` is one.
+    pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) {
+        let mut requesters = BTreeSet::from_iter(client.map(|client| client.subject.clone()));
+        if let Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } = event {
+            requesters.extend(self.indirect_requesters(*occurrence));
+        }
         let (cause, scheduled_at, binding) = match event {
             // A step uses the values of its run, and a resumed run keeps its own.
             event if event.execution().is_some_and(|id| id.is_step() || self.workflow_run(id).is_some()) => {
@@ -37,6 +45,21 @@ impl Replica {
         }
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
         let values = parameters::values(&definition.parameters, given.as_ref(), &cause);
-        *binding = Some(Arc::new(Binding { parameters: Some(values), ..Binding::default() }));
+        requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
+        requesters.retain(|_| task.rules.is_workflow());
+        *binding = Some(Arc::new(Binding { parameters: Some(values), requesters, ..Binding::default() }));
+    }
+
+    /// Who published the event of an occurrence, or started or retried an earlier step of its chain.
+    pub(super) fn indirect_requesters(&self, occurrence: Occurrence) -> Vec<Arc<str>> {
+        match occurrence {
+            Occurrence::Event(event) => {
+                self.publications.get(event).and_then(|event| event.publisher.clone()).into_iter().collect()
+            }
+            Occurrence::After { run, .. } => {
+                self.chains.run(run).into_iter().flat_map(|run| &run.requesters).cloned().collect()
+            }
+            _ => Vec::new(),
+        }
     }
 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use super::evolve::not_handled;
+use crate::codec::Since;
 use crate::event::{Distribution, Event};
 use crate::execution::state::Occurrence;
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
@@ -46,6 +47,9 @@ pub(super) struct Publication {
     open: u32,
     /// The correlation ID of all of its executions.
     pub(super) correlation_id: Arc<str>,
+    /// Who published it.
+    #[serde(with = "Since::<19>")]
+    pub(super) publisher: Option<Arc<str>>,
 }
 
 /// The dispatch progress of an event.
@@ -182,6 +186,8 @@ impl Replica {
                     dispatch: DispatchProgress::After(None),
                     open: 0,
                     correlation_id: header.correlation_id.clone(),
+                    publisher: Some(header.actor.clone())
+                        .filter(|actor| self.format >= crate::workflow::FORMAT && !actor.is_empty()),
                 };
                 self.publications.keep(*event, publication);
             }

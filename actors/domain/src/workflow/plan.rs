@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Axis, Step, StepWork};
+use super::{Axis, Step, StepWork, When};
 use crate::codec::{self, Since};
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
@@ -36,6 +36,9 @@ pub struct PlannedStep {
     pub action_reads: BTreeSet<usize>,
     /// The ancestors that its condition and its matrix refer to.
     pub decision_reads: BTreeSet<usize>,
+    /// The parameters that may be invalid when it runs: an error in one must not prevent a clean-up that does not
+    /// use it.
+    pub unchecked_parameters: BTreeSet<String>,
     /// Whether a later step refers to it, so that its results are kept.
     pub is_read: bool,
     /// Whether a matrix comes from its result, which may then be longer.
@@ -63,7 +66,8 @@ impl Plan {
             };
             // Every text of the action is in its encoding, whichever fields actions gain.
             let encoded = codec::encode(&step.work);
-            let action_reads = among_ancestors(referenced_steps(&String::from_utf8_lossy(&encoded)));
+            let text = String::from_utf8_lossy(&encoded);
+            let action_reads = among_ancestors(referenced_steps(&text));
             let sources = step.matrix.values().filter_map(|axis| match axis {
                 Axis::From(pointer) => Some(pointer),
                 Axis::Values(_) => None,
@@ -82,6 +86,7 @@ impl Plan {
                 ancestors,
                 action_reads,
                 decision_reads,
+                unchecked_parameters: unchecked_parameters(definition, step, &text),
                 is_read: false,
                 feeds_matrix: false,
                 rules: Arc::new(step_rules(&own, step)),
@@ -109,6 +114,15 @@ fn referenced_steps(text: &str) -> BTreeSet<&str> {
     let ends_name = |char: char| !char.is_ascii_alphanumeric() && !matches!(char, '-' | '_');
     let after = text.match_indices("steps.").map(|(at, found)| &text[at + found.len()..]);
     after.filter_map(|rest| rest.split(ends_name).next()).collect()
+}
+
+/// The parameters that a step for failures or clean-up does not mention in the text of its action.
+fn unchecked_parameters(workflow: &Definition, step: &Step, text: &str) -> BTreeSet<String> {
+    let may_use_all = text.matches("parameters").count() > text.matches("parameters.").count();
+    if step.when == When::Succeeded || may_use_all {
+        return BTreeSet::new();
+    }
+    workflow.parameters.keys().filter(|name| !text.contains(&format!("parameters.{name}"))).cloned().collect()
 }
 
 /// The step that a pointer into a run's values leads to.

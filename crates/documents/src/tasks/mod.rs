@@ -52,6 +52,7 @@ pub use self::names::calendars;
 pub use self::names::check_name;
 pub use self::names::is_worker_name;
 pub use self::names::worker_name;
+pub use self::overlap_warning::SKIPPED_STEP_WARNING;
 pub use self::parameters::{RunRequest, is_required_parameter, run_values, typed_value};
 pub use self::predecessors::TaskNames;
 pub use self::predecessors::predecessor_names;

@@ -10,12 +10,14 @@ const SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh", "
 /// Their first operand is code or the name of a script. Version suffixes are ignored.
 const INTERPRETERS: [&str; 9] = ["python", "perl", "ruby", "node", "php", "lua", "pwsh", "awk", "gawk"];
 /// Their first operand is a program.
-const WRAPPERS: [&str; 12] = [
+const WRAPPERS: [&str; 14] = [
     "env", "sudo", "doas", "nohup", "nice", "ionice", "timeout", "xargs", "setsid", "stdbuf", "time",
-    "busybox",
+    "busybox", "flock", "chroot",
 ];
+/// Wrappers that take a path before the program.
+const WRAPPERS_WITH_PATH: [&str; 2] = ["flock", "chroot"];
 /// They join their operands into a command line for a shell.
-const COMMAND_LINE_RUNNERS: [&str; 3] = ["ssh", "su", "watch"];
+const COMMAND_LINE_RUNNERS: [&str; 5] = ["ssh", "su", "watch", "runuser", "script"];
 /// Variables that decide which code a program loads.
 const CODE_VARIABLES: [&str; 4] = ["PATH", "BASH_ENV", "LD_PRELOAD", "LD_LIBRARY_PATH"];
 
@@ -72,9 +74,13 @@ fn name_of(path: &str) -> &str {
 fn code_words(words: &[&str]) -> (usize, bool) {
     let mut program = 0;
     while program < words.len() && WRAPPERS.contains(&name_of(words[program])) {
+        let takes_path = WRAPPERS_WITH_PATH.contains(&name_of(words[program]));
         program = first_operand(words, program, |word| {
             word.contains('=') || word.starts_with(|character: char| character.is_ascii_digit())
         });
+        if takes_path && program < words.len() {
+            program = first_operand(words, program, |_| false);
+        }
     }
     let name = words.get(program).map_or("", |word| name_of(word));
     let (last, reads_code) = if COMMAND_LINE_RUNNERS.contains(&name) {
@@ -150,6 +156,7 @@ mod tests {
             "/usr/bin/python3.12 -c print(V)",
             "/usr/bin/docker run image sh -ec V",
             "/usr/bin/ssh host ls V",
+            "/usr/bin/flock -w 5 /run/lock -c x=V",
         ] {
             assert!(is_refused(command, None), "{command}");
         }
@@ -162,6 +169,7 @@ mod tests {
             "/srv/dump --shell sh V",
             "/bin/sh -c script sh V",
             "/usr/bin/env A=V ls V",
+            "/usr/bin/flock /run/lock /srv/dump V",
             "/bin/python3 -m pytest V",
         ] {
             assert!(!is_refused(command, Some("V")), "{command}");

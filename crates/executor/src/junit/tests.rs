@@ -216,6 +216,32 @@ fn a_case_that_was_not_repeated_stays_in_the_retry() {
     assert_eq!(items(r#"["another notation"]"#), r#"["a"]"#);
 }
 
+#[test]
+fn a_retry_that_runs_no_case_fails_and_keeps_its_items() {
+    let retry = |given| RetryItems { given, are_named_by_program: false };
+    for report in [suite(""), suite("<testcase name='a'><skipped/></testcase>")] {
+        let (ended, _) = judge(&report, SUCCEEDED, retry(Some(r#"["a"]"#)));
+        assert_eq!(ended.error, "exit code 0, but the retry ran no test case");
+        assert_eq!(ended.failed_items, None);
+    }
+    // The last is a retry after a collection error, whose name no later report has.
+    for (cases, given) in [("", None), ("", Some("[]")), ("<testcase name='a'/>", Some(r#"["module"]"#))] {
+        assert_eq!(verdict::apply(&read(suite(cases)), SUCCEEDED, retry(given), &mut |_| {}), SUCCEEDED);
+    }
+}
+
+#[test]
+fn a_failure_outside_any_case_is_a_failed_case_that_does_not_narrow_the_retry() {
+    let report = "<testsuites><testsuite name='db'><error message='setup'>refused</error>\
+        <testcase name='a'/></testsuite><failure/></testsuites>";
+    let results = read(report);
+    assert_eq!(statuses(&results), [("(suite)", Failed), ("a", Passed), ("db::(suite)", Failed)]);
+    assert_eq!(message(&results, 2), "setup\n\nrefused");
+    let (ended, _) = judge(report, SUCCEEDED, RetryItems::default());
+    assert_eq!(ended.error, "exit code 0, but 2 of 3 test cases failed: (suite), db::(suite)");
+    assert_eq!(ended.failed_items, None);
+}
+
 #[tokio::test]
 async fn reports_arrive_in_chunks_and_a_broken_one_does_not_hide_the_next() {
     let mut reader = ReportReader::new("*.xml", RetryItems::default(), Mask::default());

@@ -7,6 +7,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
 
 use super::results::{AttemptResults, CaseCounts, CaseStatus};
+use super::xml::SUITE_CASE;
 use crate::failure;
 
 /// Cases that an error names.
@@ -46,6 +47,7 @@ pub(super) fn apply(
             format!("{} of {} test cases failed: {}", failed.len(), counts.total(), listed(&failed))
         }
         Some(problem) => problem.clone(),
+        None if is_empty_retry(results, items.given) => "the retry ran no test case".to_owned(),
         None => return end,
     };
     let mut ended = match end {
@@ -59,7 +61,9 @@ pub(super) fn apply(
         // A program that was stopped has not run all of its cases, so its failures are not all that remains.
         other => return other,
     };
-    if !items.are_named_by_program && results.problems.is_empty() {
+    // A failed suite does not name the cases that it kept from running.
+    let are_failures_named = !failed.is_empty() && !failed.iter().any(|name| name.ends_with(SUITE_CASE));
+    if !items.are_named_by_program && results.problems.is_empty() && are_failures_named {
         let list = serde_json::Value::from([failed, unrepeated].concat()).to_string();
         if list.len() <= FAILED_ITEMS_BYTES_MAX {
             ended.failed_items = Some(list);
@@ -71,6 +75,13 @@ pub(super) fn apply(
         }
     }
     AttemptEnd::Failed(ended)
+}
+
+/// Whether the attempt had items to repeat, but ran no case.
+fn is_empty_retry(results: &AttemptResults, given: Option<&str>) -> bool {
+    let given: Vec<serde_json::Value> =
+        given.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
+    !given.is_empty() && results.cases.iter().all(|case| case.status == CaseStatus::Skipped)
 }
 
 /// The cases that the attempt should have repeated but did not run.

@@ -22,8 +22,12 @@ const DEPTH_MAX: usize = 64;
 pub(super) const TEXT_BYTES_MAX: usize = 8 * 1024;
 /// Bytes at the start of a file in which its XML declaration is searched.
 const DECLARATION_BYTES_MAX: u64 = 1_024;
+/// The name of the case that stands for a `failure` or `error` of a suite itself.
+pub(super) const SUITE_CASE: &str = "(suite)";
+/// A longer suite name is left out, because it is copied for each failure of the suite.
+const SUITE_NAME_BYTES_MAX: usize = 900;
 
-/// One `testcase` element. Its texts are not masked.
+/// One `testcase` element, or a failure of a suite. Its texts are not masked.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) name: String,
@@ -95,6 +99,10 @@ struct Document {
     case: Option<(usize, Entry)>,
     /// Whether the open child of the case is the one that decided its status.
     is_in_cause: bool,
+    /// The open `testsuites` and `testsuite` elements, with their depths and names.
+    suites: Vec<(usize, String)>,
+    /// Whether `case` is a failure of a suite.
+    is_in_suite_failure: bool,
 }
 
 impl Document {
@@ -104,8 +112,10 @@ impl Document {
             Event::End(_) => {
                 let depth = self.depth;
                 if let Some((_, entry)) = self.case.take_if(|(at, _)| *at == depth) {
+                    self.is_in_suite_failure = false;
                     visit(entry);
                 }
+                self.suites.retain(|(at, _)| *at < depth);
                 self.depth = depth.saturating_sub(1);
             }
             Event::Text(text) => self.append(text),
@@ -126,11 +136,22 @@ impl Document {
         }
         let name = element.local_name();
         match (&mut self.case, name.as_ref()) {
-            (None, b"testsuites" | b"testsuite") => self.has_root = true,
+            (None, b"testsuites" | b"testsuite") => {
+                self.has_root = true;
+                let [suite] = attributes(element, ["name"]).unwrap_or_default();
+                let suite = if suite.len() <= SUITE_NAME_BYTES_MAX { suite } else { String::new() };
+                self.suites.push((self.depth, suite));
+            }
             (None, _) if self.depth == 1 => {
                 return Err("it is not JUnit XML: the root element is not testsuites or testsuite".into());
             }
             (None, b"testcase") => self.case = Some((self.depth, entry(element)?)),
+            (None, b"failure" | b"error") => {
+                if let Some((_, suite)) = self.suites.last().filter(|(at, _)| *at + 1 == self.depth) {
+                    self.case = Some((self.depth, suite_failure(suite, element)?));
+                    self.is_in_suite_failure = true;
+                }
+            }
             (Some((at, entry)), child) if *at + 1 == self.depth => {
                 let status = match child {
                     b"failure" | b"error" => Some(CaseStatus::Failed),
@@ -156,7 +177,8 @@ impl Document {
 
     fn append(&mut self, bytes: &[u8]) {
         let Some((at, entry)) = &mut self.case else { return };
-        if self.is_in_cause && self.depth > *at && entry.text.len() < TEXT_BYTES_MAX {
+        let is_cause = self.is_in_suite_failure || (self.is_in_cause && self.depth > *at);
+        if is_cause && entry.text.len() < TEXT_BYTES_MAX {
             let text = String::from_utf8_lossy(bytes);
             entry.text.push_str(&text[..text.ceil_char_boundary(TEXT_BYTES_MAX - entry.text.len())]);
         }
@@ -182,6 +204,15 @@ fn entry(element: &BytesStart<'_>) -> Result<Entry, String> {
     };
     let (summary, text) = Default::default();
     Ok(Entry { name, status: CaseStatus::Passed, duration_ms: millis(&time), summary, text })
+}
+
+fn suite_failure(suite: &str, element: &BytesStart<'_>) -> Result<Entry, String> {
+    let [summary] = attributes(element, ["message"])?;
+    let name = match suite.trim() {
+        "" => SUITE_CASE.to_owned(),
+        suite => format!("{suite}::{SUITE_CASE}"),
+    };
+    Ok(Entry { name, status: CaseStatus::Failed, duration_ms: None, summary, text: String::new() })
 }
 
 /// The values of these attributes. A missing one is empty.

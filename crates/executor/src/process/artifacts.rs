@@ -54,6 +54,8 @@ pub struct InputArtifact {
     pub path: String,
     /// Whether it is executable.
     pub executable: bool,
+    /// Whether the program starts without it if it is unavailable.
+    pub is_optional: bool,
     /// Its content, which ends with an error unless it matches the digest in the log.
     pub content: BoxStream<'static, Result<Bytes, String>>,
 }
@@ -71,16 +73,27 @@ pub(super) async fn fetch_inputs(
     order: &AttemptOrder,
     directory: &Path,
     run_as: Option<RunAs>,
+    transcript: &Transcript,
 ) -> Result<(), String> {
     let root = Launch::artifacts(directory);
     let inputs = exchange.inputs(order).await?;
     create_directories(&root, directory, run_as)
         .await
         .map_err(|error| format!("cannot create the directory for artifacts: {error}"))?;
+    let mut left_out = 0_usize;
     for input in inputs {
-        let path = input.path.clone();
-        let written = write_input(input, &root, run_as).await;
-        written.map_err(|error| format!("the artifact `{path}` is unavailable: {error}"))?;
+        let (path, is_optional) = (input.path.clone(), input.is_optional);
+        let Err(error) = write_input(input, &root, run_as).await else { continue };
+        if !is_optional {
+            return Err(format!("the artifact `{path}` is unavailable: {error}"));
+        }
+        left_out += 1;
+        if left_out <= NOTICES_MAX {
+            transcript.system(format!("warning: the artifact `{path}` is unavailable and left out: {error}"));
+        }
+    }
+    if left_out > NOTICES_MAX {
+        transcript.system(format!("warning: {} more artifacts are left out", left_out - NOTICES_MAX));
     }
     Ok(())
 }
@@ -100,13 +113,24 @@ async fn write_input(mut input: InputArtifact, root: &Path, run_as: Option<RunAs
     create_directories(path.parent().unwrap_or(root), root, run_as).await?;
     let mode = if input.executable { 0o700 } else { 0o600 };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path).await?;
-    while let Some(chunk) = input.content.next().await {
-        file.write_all(&chunk.map_err(io::Error::other)?).await?;
+    if let Err(error) = copy_content(&mut input.content, &mut file).await {
+        // The program may still start, and must not find an unverified part of the file.
+        tokio::fs::remove_file(&path).await?;
+        return Err(error);
     }
-    file.flush().await?;
     // Closed before the program starts, because a file that is open for writing cannot be executed.
     drop(file.into_std().await);
     run_as.map_or(Ok(()), |run_as| chown(&path, Some(run_as.uid), Some(run_as.gid)))
+}
+
+async fn copy_content(
+    content: &mut BoxStream<'static, Result<Bytes, String>>,
+    file: &mut tokio::fs::File,
+) -> io::Result<()> {
+    while let Some(chunk) = content.next().await {
+        file.write_all(&chunk.map_err(io::Error::other)?).await?;
+    }
+    file.flush().await
 }
 
 /// Receives the artifacts of one attempt from its guardian.

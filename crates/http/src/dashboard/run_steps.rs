@@ -45,6 +45,8 @@ pub(super) struct RunSteps {
     pub(super) graph: Chain,
     pub(super) steps: Vec<StepLine>,
     pub(super) matrix: Option<MatrixPage>,
+    /// The page and the step's name of each approval that waits.
+    pub(super) approvals: Vec<(String, String)>,
     pub(super) may_retry: bool,
 }
 
@@ -110,11 +112,17 @@ impl RunSteps {
             Some(name) => Some(run.step(name).ok_or_else(|| Problem::not_found("the run has no such step"))?),
             None => None,
         };
+        let approval = |step: &WorkflowStep| {
+            let held = step.row.as_ref()?.id;
+            let is_waiting = visitor.call.service.workflow_service().awaits_approval(held);
+            is_waiting.then(|| (format!("/approvals/{held}"), step.name.to_string()))
+        };
         Ok(Some(Self {
             page: format!("/executions/{id}"),
             graph: Chain::lay_out(id, run.row.status.name(), nodes),
             steps,
             matrix: listed.map(|step| matrix_page(&run, step, filter, now)),
+            approvals: run.steps.iter().filter_map(approval).collect(),
             may_retry: may_operate
                 && run.row.status.is_final()
                 && run.row.workflow.is_some()

@@ -75,7 +75,9 @@ pub(super) async fn of_execution(visitor: Visitor) -> Page {
     };
     let filter = |status: CaseStatus| {
         let count = tests.cases.iter().filter(|case| case.status == status).count();
-        let text = format!("{} ({count})", icon(status).label);
+        // The headline counts flaky cases as passed.
+        let label = if status == CaseStatus::Passed { "Passed, not flaky" } else { icon(status).label };
+        let text = format!("{label} ({count})");
         (count > 0).then(|| (text, path(Some(status), 0), only == Some(status)))
     };
     let all = (format!("All ({})", counts.total()), path(None, 0), only.is_none());

@@ -247,7 +247,11 @@ impl Matrix {
         sent: (&Holder, Reads),
     ) -> ServiceResponse {
         let query = if route.is_lookup() { "" } else { "?unknown" };
-        let query = if route.name == "get_test_history" { "?case=any" } else { query };
+        let query = match route.name.as_str() {
+            "get_test_history" => "?case=any",
+            "download_artifact" => "?path=any",
+            _ => query,
+        };
         // Each request has its own address, so that none reaches the limit on invalid tokens.
         let address = Ipv4Addr::from(self.requests.replace(self.requests.get() + 1));
         let mut request = TestRequest::with_uri(&format!("{path}{query}"))

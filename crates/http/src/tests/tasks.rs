@@ -38,6 +38,7 @@ async fn a_task_is_returned_in_the_documented_shape() {
         "circuit_breaker": null,
         "misfire": { "policy": "run_latest", "grace": "1m", "window": "366d" },
         "overlap": "skip", "delivery": "at_least_once", "priority": 5, "resources": {}, "max_concurrent": null, "jitter": "0s", "inputs": {},
+        "parameters": {},
         "calendars": [], "labels": { "team": "qa" }, "start_at": null, "end_at": null, "max_runs": null,
         "pause_after_failures": null, "notify": [], "state": "active", "pause_reason": null, "paused_until": null, "failures_in_a_row": 0, "created_at": NOW.to_string(), "updated_at": NOW.to_string(),
         "next_fire_at": "2026-03-02T01:00:00.000Z", "last_execution": null

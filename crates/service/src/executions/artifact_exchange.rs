@@ -11,6 +11,7 @@ use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, Attem
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::action::Action;
+use escapement_domain::workflow::When;
 use escapement_executor::{ArtifactExchange, InputArtifact};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -66,6 +67,15 @@ impl NodeExchange {
         })
     }
 
+    /// Whether an open step handles failures, as a clean-up does. A lost file must not keep it from running.
+    fn runs_after_failures(&self, execution: ExecutionId) -> bool {
+        let when = self.service.deps.machine.read(|replica| {
+            let (_, _, planned) = replica.step_of(replica.execution(execution)?)?;
+            Some(planned.step.when)
+        });
+        matches!(when, Some(When::Always | When::Failed))
+    }
+
     async fn views(
         &self,
         step: StepOfRun,
@@ -107,9 +117,11 @@ impl ArtifactExchange for NodeExchange {
             let views =
                 views.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))?;
             let executions = self.service.execution_service();
+            let is_optional = self.runs_after_failures(order.execution);
             let input = |view: &ArtifactView| InputArtifact {
                 path: view.path_in_run(),
                 executable: view.artifact.executable,
+                is_optional,
                 content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
             };
             Ok(views.iter().map(input).collect())

@@ -170,10 +170,10 @@ impl ArtifactView {
                 reason: format!("the artifact `{}` is unavailable: {error}", shown(&self.artifact.path)),
             },
             ArtifactReadError::Unreachable(_) => HistoryError::Elsewhere.into(),
-            ArtifactReadError::Failed(detail) => HistoryError::Failed {
-                detail: format!("an artifact of execution {}: {detail}", self.key.execution),
+            ArtifactReadError::Failed(detail) => {
+                tracing::error!(execution = %self.key.execution, %detail, "cannot read an artifact");
+                ServiceError::DamagedArtifact { path: Arc::from(&*self.artifact.path), node: self.node }
             }
-            .into(),
         }
     }
 }
@@ -294,5 +294,7 @@ mod tests {
         stored[100] = 0;
         let chunks: Vec<_> = views[2].content(Arc::new(Stored(stored))).collect().await;
         assert!(matches!(&chunks[..], [Ok(_), Ok(_), Err(error)] if error.to_string().contains("digest")));
+        let error = views[2].unavailable(ArtifactReadError::Failed("bad checksum".into())).to_string();
+        assert!(error.starts_with("the artifact `file` is damaged or missing on node 1"), "{error}");
     }
 }

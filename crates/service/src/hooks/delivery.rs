@@ -75,6 +75,16 @@ impl DeliveryError {
     pub(super) fn invalid(detail: String) -> Self {
         ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] }.into()
     }
+
+    /// The reason for the node's log. Validation errors never quote the body; a parser's error can.
+    fn reason(&self) -> String {
+        match self {
+            Self::Service(ServiceError::Invalid { faults }) => {
+                faults.iter().map(|fault| fault.detail.as_str()).collect::<Vec<_>>().join("; ")
+            }
+            other => other.to_string(),
+        }
+    }
 }
 
 /// The hook that a URL leads to.
@@ -125,6 +135,14 @@ impl HookService<'_> {
         self.target(key).map(drop)
     }
 
+    /// Warns that a delivery to the hook with this key was refused for its size, before it could be verified.
+    pub fn log_oversized_delivery(self, key: &str, correlation_id: &str) {
+        if let Ok(target) = self.target(key) {
+            let (tenant, hook) = (&*target.tenant_name, &*target.name);
+            tracing::warn!(%correlation_id, tenant, hook, "refused a webhook delivery: its body exceeds 1 MiB");
+        }
+    }
+
     /// Publishes the event of a delivery to the hook with this key.
     ///
     /// # Errors
@@ -141,7 +159,8 @@ impl HookService<'_> {
         let target = self.authenticate(key, request)?;
         let result = self.publish(&target, request, correlation_id.clone()).await;
         if let Err(error) = &result {
-            // Some senders never retry. The details can quote the body, so they are only in the response.
+            // Some senders never retry.
+            let error = error.reason();
             let (tenant, hook) = (&*target.tenant_name, &*target.name);
             tracing::warn!(%correlation_id, tenant, hook, %error, "cannot publish an authentic webhook delivery");
         }
@@ -255,5 +274,15 @@ impl HookService<'_> {
             }
         }
         Ok(pointers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DeliveryError;
+
+    #[test]
+    fn the_log_gets_the_reason_of_a_validation_error() {
+        assert_eq!(DeliveryError::invalid("no event type".into()).reason(), "no event type");
     }
 }

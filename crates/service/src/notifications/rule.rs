@@ -214,6 +214,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/activity.rs"),
             include_str!("../../../../actors/domain/src/deadline.rs"),
             include_str!("../../../../actors/domain/src/incident/event.rs"),
+            include_str!("../../../../actors/domain/src/workflow/messages.rs"),
         ]
         .concat();
         for event in EVENTS.iter().filter(|event| ![RECOVERED, LATE].contains(*event)) {

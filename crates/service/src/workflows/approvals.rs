@@ -223,7 +223,7 @@ impl WorkflowService<'_> {
         Ok(waiting)
     }
 
-    /// Adds the artifacts, the digests and any earlier requesters to waiting approvals.
+    /// Adds the artifacts and the digests to waiting approvals.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -234,14 +234,7 @@ impl WorkflowService<'_> {
         // The read models must have the end of every step that the state had when the approvals were read.
         let applied = self.await_history(Consistency::Local).await?;
         self.await_folded(applied).await?;
-        let mut reviews = Vec::new();
-        for mut approval in approvals {
-            approval.requesters.extend(self.early_requesters(approval.tenant, approval.run).await?);
-            approval.requesters.sort_unstable();
-            approval.requesters.dedup();
-            reviews.push(self.review(approval)?);
-        }
-        Ok(reviews)
+        approvals.into_iter().map(|approval| self.review(approval)).collect()
     }
 
     /// Returns one waiting approval.

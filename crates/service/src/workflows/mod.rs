@@ -2,7 +2,6 @@
 
 pub mod approval_input;
 pub mod approvals;
-mod early_requesters;
 pub mod publication_input;
 pub(crate) mod publications;
 pub mod runs;

@@ -172,6 +172,12 @@ impl Replica {
         let own = (self.format >= RUN_ORIGINS_SINCE && is_first_end).then_some(own);
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
         self.chains.ended(open, own, status, result, sequence);
+        if self.format >= crate::workflow::FORMAT {
+            let indirect = self.indirect_requesters(open.occurrence);
+            if let Some(run) = self.chains.runs.get_mut(&open.run()) {
+                run.requesters.extend(indirect.into_iter().chain(open.requested_by.clone()));
+            }
+        }
     }
 
     pub(super) fn evolve_chain(&mut self, record: &Record, run_event: &RunEvent) {

@@ -35,6 +35,9 @@ pub struct Run {
     /// How it began, from the end of its first execution on.
     #[serde(with = "Since::<19>")]
     pub(super) origin: Option<RunOrigin>,
+    /// Who started or retried its steps that have ended, or published its event.
+    #[serde(with = "Since::<19>")]
+    pub(in crate::replica) requesters: BTreeSet<Arc<str>>,
 }
 
 /// One task of a run.
@@ -89,6 +92,7 @@ impl Run {
             steps: BTreeMap::new(),
             causes: BTreeMap::new(),
             origin: None,
+            requesters: BTreeSet::new(),
         }
     }
 

@@ -352,3 +352,42 @@ fn a_given_value_precedes_the_cause_and_the_default() {
         assert_eq!(world.only_open().parameters(), Some(expected.as_str()));
     }
 }
+
+#[test]
+fn whoever_caused_a_run_through_an_event_or_a_chain_may_not_approve_it() {
+    let on_push = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
+    let condition = crate::task::trigger::AfterCondition::AllSucceeded;
+    for is_chain in [false, true] {
+        let mut world = World::for_workflows(1);
+        let mut trigger = on_push.clone();
+        if is_chain {
+            world.create(2, &Definition { trigger, ..definition() }, None);
+            trigger = Trigger::After { tasks: vec![TaskId(2)], condition };
+        }
+        world.create(1, &Definition { trigger, ..workflow(vec![approval(&[])]) }, None);
+        world.client(Request::PublishEvent { name: "push".into(), payload: json("{}") }).expect("published");
+        if is_chain {
+            world.report(world.only_open().id, AttemptOutcome::Succeeded(None)).expect("accepted");
+        }
+        assert_eq!(world.open_steps(), "approve");
+        let approval = world.open_step("approve").id;
+        let own = Rejection::Workflow(WorkflowRejection::OwnRequest, Since);
+        assert_eq!(world.decide_as("ann", approval, true), Err(own));
+        world.decide_as("bob", approval, true).expect("approved");
+    }
+}
+
+#[test]
+fn a_clean_up_needs_only_the_parameters_that_it_uses() {
+    let parameter = Parameter { schema: "{}".into(), default: None, from: None };
+    let parameters = ["commit", "host"].map(|name| (name.to_owned(), parameter.clone())).into();
+    let clean_up = Step { when: When::Always, ..reading("clean-up", &["build"], "{{parameters.host}}") };
+    let (mut world, _) =
+        World::started(&Definition { parameters, ..workflow(vec![step("build", &[]), clean_up]) });
+    let checked = |world: &World, name| -> Vec<String> {
+        world.replica.values_of(&world.open_step(name)).expect("a step").parameters.into_keys().collect()
+    };
+    assert_eq!(checked(&world, "build"), ["commit", "host"]);
+    world.end_step("build", failed());
+    assert_eq!(checked(&world, "clean-up"), ["host"]);
+}

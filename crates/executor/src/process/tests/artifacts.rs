@@ -27,6 +27,7 @@ impl ArtifactExchange for MemoryExchange {
         let inputs = self.inputs.iter().map(|(path, content)| InputArtifact {
             path: (*path).into(),
             executable: path.contains("/bin/"),
+            is_optional: path.starts_with("optional/"),
             content: stream::iter([content.map(Bytes::from).map_err(String::from)]).boxed(),
         });
         Box::pin(std::future::ready(Ok(inputs.collect())))
@@ -254,4 +255,14 @@ async fn an_unavailable_artifact_fails_the_attempt_before_its_program_starts() {
         assert_eq!(error_of(&scenario.run(shell("echo started")).await), error);
         assert_eq!(scenario.output.of(OutputStream::Stdout), Vec::<String>::new());
     }
+}
+
+#[tokio::test]
+async fn an_optional_artifact_that_is_unavailable_is_left_out_with_a_warning() {
+    let inputs = vec![("optional/app", Err("it expired")), ("optional/log", Ok("passed"))];
+    let exchange = MemoryExchange { inputs, ..MemoryExchange::default() };
+    let scenario = Scenario { exchange, ..Scenario::new() };
+    let script = "cd $ESCAPEMENT_ARTIFACTS/optional && [ ! -e app ] && [ -s log ]";
+    assert_eq!(scenario.run(shell(script)).await.end, exit(0));
+    scenario.assert_reported("warning: the artifact `optional/app` is unavailable and left out: it expired");
 }

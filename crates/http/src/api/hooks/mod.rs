@@ -1,6 +1,7 @@
 //! Handlers for hooks and their deliveries.
 
 use actix_web::dev::Payload;
+use actix_web::http::StatusCode;
 use actix_web::{FromRequest as _, HttpRequest, HttpResponse, web};
 use escapement_responses::List;
 use escapement_responses::hooks::{Hook, HookDelivery};
@@ -143,7 +144,14 @@ pub(crate) async fn deliver(
     let hooks = call.service.hook_service();
     hooks.check_hook_key(call.segment("key")).map_err(Problem::from)?;
     let mut payload: Payload = payload.into_inner();
-    let body = Content::from_request(&request, &mut payload).await?;
+    let body = match Content::from_request(&request, &mut payload).await {
+        Ok(body) => body,
+        Err(error) if error.as_response_error().status_code() == StatusCode::PAYLOAD_TOO_LARGE => {
+            hooks.log_oversized_delivery(call.segment("key"), &call.correlation_id());
+            return Err(Problem::too_large("the body of a webhook delivery is limited to 1 MiB").into());
+        }
+        Err(error) => return Err(error),
+    };
     // GitLab's token can be any text, which `to_str` would refuse.
     let headers = request.headers().iter();
     let headers: Vec<(&str, &str)> = headers

@@ -34,7 +34,9 @@ async function renew() {
       // Whoever types, or reads a menu of it, is not disturbed.
       if (answer.ok && fresh && !old.contains(document.activeElement)) {
         const places = [...old.querySelectorAll(".log")].map((log) => log.scrollTop + log.clientHeight >= log.scrollHeight - 4 ? Infinity : log.scrollTop);
+        const offsets = [...old.querySelectorAll(".scroll")].map((graph) => graph.scrollLeft);
         old.replaceChildren(...fresh.childNodes);
+        old.querySelectorAll(".scroll").forEach((graph, place) => { graph.scrollLeft = offsets[place] ?? 0; });
         old.querySelectorAll(".log").forEach((log, place) => { log.scrollTop = Math.min(places[place] ?? 0, log.scrollHeight); });
         document.title = page.title;
       }

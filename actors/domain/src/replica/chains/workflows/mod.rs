@@ -99,7 +99,8 @@ impl Replica {
             Event::TaskStarted { execution, attempt, holder: Holder::Cluster { .. }, .. } => {
                 let Some(open) = self.executions.get(execution) else { return };
                 self.workflows.runs.entry(*execution).or_insert_with(|| {
-                    let requesters = open.requested_by.iter().cloned().collect();
+                    let requesters =
+                        open.binding.iter().flat_map(|binding| &binding.requesters).cloned().collect();
                     Arc::new(WorkflowRun::new(tenant, open.task_version, open.definition.clone(), requesters))
                 });
                 self.workflows.change(*execution, |run| run.round = *attempt);

@@ -163,7 +163,7 @@ impl Decider<'_> {
     fn binding(&self, step: usize, item: Option<u32>) -> Arc<Binding> {
         let matrix = self.run.steps[step].matrix.as_ref().zip(item);
         let matrix = matrix.map(|(matrix, item)| Sealed::in_clear(matrix.item(item).into_bytes()));
-        Arc::new(Binding { parameters: None, step: Some(self.run.plan.steps[step].name.clone()), matrix })
+        Arc::new(Binding { step: Some(self.run.plan.steps[step].name.clone()), matrix, ..Binding::default() })
     }
 
     /// The task's next occurrence, which a step leaves unchanged.

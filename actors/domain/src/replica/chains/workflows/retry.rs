@@ -32,7 +32,9 @@ impl ApplyContext<'_> {
         {
             return Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since));
         }
-        let requesters: BTreeSet<_> = recalled.requesters.iter().cloned().chain([self.owner()]).collect();
+        let first = reopening.binding.iter().flat_map(|binding| &binding.requesters);
+        let requesters: BTreeSet<_> =
+            recalled.requesters.iter().chain(first).cloned().chain([self.owner()]).collect();
         Ok(Some(WorkflowEvent::WorkflowResumed {
             task: task.id,
             run: reopening.execution,

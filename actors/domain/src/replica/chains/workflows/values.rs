@@ -40,7 +40,10 @@ impl Replica {
             matrix.unwrap_or("{}"),
             run.steps_document(&planned.action_reads),
         );
-        Some(AttemptValues { document, parameters: run.plan.parameters.clone() })
+        let checked =
+            run.plan.parameters.iter().filter(|(name, _)| !planned.unchecked_parameters.contains(*name));
+        let parameters = checked.map(|(name, parameter)| (name.clone(), parameter.clone())).collect();
+        Some(AttemptValues { document, parameters })
     }
 
     /// Bytes of the result that an attempt of an open execution may return.
