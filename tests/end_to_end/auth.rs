@@ -15,9 +15,10 @@ use crate::harness::wait::{now_ms, until};
 
 /// Every API endpoint that requires authentication, as (method, path), plus one that does not exist.
 fn protected_endpoints(api: &Api) -> Vec<(String, String)> {
+    let has_secret_url = |pattern: &str| pattern.starts_with("/ping/") || pattern.starts_with("/hooks/");
     let closed = calls(api)
         .into_iter()
-        .filter(|(_, pattern)| !PUBLIC_PATHS.contains(&pattern.as_str()) && !pattern.starts_with("/ping/"));
+        .filter(|(_, pattern)| !PUBLIC_PATHS.contains(&pattern.as_str()) && !has_secret_url(pattern));
     let closed = closed.map(|(method, pattern)| (method, path_of(&pattern, UNKNOWN_ID, UNKNOWN_ID)));
     closed.chain([("GET".to_owned(), "/api/nothing".to_owned())]).collect()
 }

@@ -312,7 +312,7 @@ fn documented_variables() -> Vec<&'static str> {
         tables.flat_map(|row| row.split(" | ").next().unwrap_or_default().split('`').skip(1).step_by(2));
     let mut names: Vec<_> = names
         .filter(|name| name.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_'))
-        .filter(|name| *name != "ESCAPEMENT_RETRY_ITEMS")
+        .filter(|name| !["ESCAPEMENT_RETRY_ITEMS", "ESCAPEMENT_ARTIFACTS"].contains(name))
         .collect();
     names.sort_unstable();
     names

@@ -23,11 +23,12 @@ fn a_first_channel_that_is_gone_delays_neither_the_escalation_nor_later_messages
     receivers.await_open("/pager", &["first"]);
     fixture.await_failing_tasks("chat", 1);
     until("the refusal is shown", || !fixture.notification("chat")["delayed"].is_null());
+    assert_eq!(receivers.target.calls_to("/chat").len(), 1, "a refused message is not retried");
 
     receivers.target.set_status("/chat", 200);
     fixture.fail(&fixture.task("second"));
     receivers.await_message("/chat", "TaskFailed", "second");
-    assert_eq!(receivers.target.calls_to("/chat").len(), 2, "a refused message is not retried");
+    until("the recovered channel catches up", || receivers.target.calls_to("/chat").len() == 3);
 }
 
 #[test]
