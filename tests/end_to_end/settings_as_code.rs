@@ -15,6 +15,7 @@ tasks:
 - {name: ci/build, trigger: {type: manual}, action: {type: process, shell: 'echo 42 > "$ESCAPEMENT_RESULT_FILE"'}}
 - name: deploy
   trigger: {type: after, tasks: [ci/build]}
+  overlap: queue_all
   action: {type: process, shell: "grep -q 42"}
   inputs: {/number: /tasks/ci~1build/result}
   labels: {zip: 01234}

@@ -70,7 +70,7 @@ fn apply_makes_the_tasks_match_the_files() {
 fn file(tasks: &[(&str, &[&str])]) -> String {
     let task = |(name, after): &(&str, &[&str])| {
         let trigger = if after.is_empty() { manual() } else { json!({ "type": "after", "tasks": after }) };
-        with(noop(name, &trigger), json!({ "labels": { "team": "ops" } }))
+        with(noop(name, &trigger), json!({ "labels": { "team": "ops" }, "overlap": "queue_all" }))
     };
     tasks.iter().map(task).collect::<Value>().to_string()
 }

@@ -58,8 +58,16 @@ impl Node {
     /// Starts a node on a directory, without forming anything.
     pub(crate) async fn start(id: NodeId, path: PathBuf, listen: &str, options: Options) -> Self {
         let directory = DataDirectory::open(&path, CLUSTER, id).unwrap();
-        let transport = TcpTransport::listen(directory.local(), listen).await.unwrap();
-        let transport = Arc::new(transport);
+        let mut transport = TcpTransport::listen(directory.local(), listen).await;
+        // Another test may have been given the port while this node was stopped.
+        for _ in 0..300 {
+            if transport.is_ok() {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            transport = TcpTransport::listen(directory.local(), listen).await;
+        }
+        let transport = Arc::new(transport.unwrap());
         let peer = transport.address().to_string();
         let ledger = Ledger::new();
         let group = Group::start(options, directory, ledger.clone(), transport.clone()).await.unwrap();

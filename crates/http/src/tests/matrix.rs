@@ -119,6 +119,8 @@ impl Route {
             (Decision::Unauthenticated, _) => status == 401,
             (Decision::Forbidden, _) => status == 403,
             (Decision::Hidden, _) => status == 404,
+            // The fixture has no artifact to download.
+            (Decision::Admitted, Reads::Bearer) if self.name == "download_artifact" => status == 404,
             (Decision::Admitted, Reads::Bearer) if self.is_lookup() || self.name == "get_metrics" => {
                 status == 200
             }
