@@ -76,7 +76,10 @@ impl Holder {
 impl Route {
     /// Whether the request is well-formed, so that the service looks up the task or execution.
     fn is_lookup(&self) -> bool {
-        self.permissions == "tasks.read" && matches!(self.needs, Needs::LabelOfTask | Needs::LabelOfExecution)
+        let decides = matches!(&*self.name, "approve_execution" | "reject_execution");
+        !decides
+            && self.permissions == "tasks.read"
+            && matches!(self.needs, Needs::LabelOfTask | Needs::LabelOfExecution)
     }
 
     fn decision(&self, holder: &Holder, sent_as: Reads) -> Decision {
@@ -119,8 +122,12 @@ impl Route {
             (Decision::Unauthenticated, _) => status == 401,
             (Decision::Forbidden, _) => status == 403,
             (Decision::Hidden, _) => status == 404,
-            // The fixture has no artifact to download.
-            (Decision::Admitted, Reads::Bearer) if self.name == "download_artifact" => status == 404,
+            // The fixture's execution has no artifact and is no approval.
+            (Decision::Admitted, Reads::Bearer)
+                if matches!(&*self.name, "download_artifact" | "get_approval") =>
+            {
+                status == 404
+            }
             (Decision::Admitted, Reads::Bearer) if self.is_lookup() || self.name == "get_metrics" => {
                 status == 200
             }
@@ -138,7 +145,7 @@ impl Route {
 }
 
 fn path_of(pattern: &str, task: &str, execution: &str) -> String {
-    let is_of_execution = pattern.contains("/executions/") || pattern.contains("/runs/");
+    let is_of_execution = ["/executions/", "/runs/", "/approvals/"].iter().any(|part| pattern.contains(part));
     let id = if pattern.contains("/nodes/") {
         "9"
     } else if is_of_execution {
