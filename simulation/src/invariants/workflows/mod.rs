@@ -41,6 +41,8 @@ struct Checker {
     definitions: OpenedRules,
     runs: BTreeMap<ExecutionId, RunModel>,
     steps: BTreeMap<ExecutionId, Place>,
+    /// The version of its task with which each run was created.
+    first_versions: BTreeMap<ExecutionId, u32>,
 }
 
 type Checked = Result<(), (&'static str, String)>;
@@ -78,6 +80,9 @@ impl Checker {
             {
                 self.opened(record, *task, *execution, *task_version, *scheduled_at);
             }
+            Event::TaskSkipped { execution, task_version, .. } => {
+                self.first_versions.insert(*execution, *task_version);
+            }
             Event::TaskStarted { execution, attempt, holder: Holder::Cluster { .. }, .. } => {
                 self.runs.entry(*execution).and_modify(|run| run.start(*attempt));
             }
@@ -105,10 +110,14 @@ impl Checker {
         Ok(())
     }
 
-    /// A run that has started once keeps its definition. Until then, a retry takes the current one.
+    /// A run that has started once keeps its definition. Until then, a retry takes the current one, but
+    /// keeps the values that its parameters had when it was created.
     fn opened(&mut self, record: &Record, task: TaskId, id: ExecutionId, version: u32, at: Timestamp) {
         if self.runs.get(&id).is_none_or(|run| run.round == 0) {
-            let Some(definition) = self.definitions.definition(task, version) else { return };
+            let first = *self.first_versions.entry(id).or_insert(version);
+            let Some(mut definition) = self.definitions.definition(task, version) else { return };
+            let first = self.definitions.definition(task, first);
+            definition.parameters.extend(first.into_iter().flat_map(|first| first.parameters));
             self.runs.insert(id, RunModel::new(task, version, definition, at));
         }
         self.runs.entry(id).and_modify(|run| run.requesters.push(record.header.actor.clone()));
