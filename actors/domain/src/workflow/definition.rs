@@ -93,7 +93,7 @@ pub enum StepWork {
 pub struct Approval {
     /// The least role of the approver. The service checks it, because roles are not replicated.
     pub role: Option<String>,
-    /// Whether whoever started or retried the run may not approve.
+    /// Whether the run's requesters may not approve.
     pub not_requester: bool,
     /// The step times out if nobody has decided after this long.
     pub expires: Option<Span>,

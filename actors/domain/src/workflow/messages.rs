@@ -200,8 +200,8 @@ pub enum WorkflowRejection {
     /// The execution is not an open approval.
     #[error("the execution is not waiting for an approval")]
     NoApproval,
-    /// The approver started or retried the run.
-    #[error("whoever started or retried a run may not approve this step (not_requester)")]
+    /// The approver is a requester of the run.
+    #[error("a user who requested the run may not approve this step (not_requester)")]
     OwnRequest,
     /// A step cannot be reopened on its own.
     #[error("a step of a workflow is retried with its run")]

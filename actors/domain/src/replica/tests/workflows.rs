@@ -354,7 +354,7 @@ fn a_given_value_precedes_the_cause_and_the_default() {
 }
 
 #[test]
-fn whoever_caused_a_run_through_an_event_or_a_chain_may_not_approve_it() {
+fn a_user_who_caused_a_run_through_an_event_or_a_chain_may_not_approve_it() {
     let on_push = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
     let condition = crate::task::trigger::AfterCondition::AllSucceeded;
     for is_chain in [false, true] {
