@@ -6,6 +6,7 @@
 //!
 //! Does not contain: Raft, HTTP, sled, files, or any domain rule.
 
+pub mod agent;
 pub mod attempt;
 pub mod disk_space;
 pub mod dispatcher;

@@ -231,7 +231,8 @@ mod tests {
     use super::*;
 
     fn join() -> Bytes {
-        let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+        let offers =
+            WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
         let node = NodeId(1);
         let incarnation = Incarnation(1);
         let request = Request::JoinWorker { node, incarnation, slots: 4, offers };

@@ -51,7 +51,8 @@ impl World {
 
     /// The command that registers the worker.
     pub(crate) fn join(&self, slots: u32) -> Command {
-        let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+        let offers =
+            WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
         self.scheduler(Request::JoinWorker { node: WORKER.0, incarnation: WORKER.1, slots, offers })
     }
 

@@ -142,7 +142,7 @@ pub(super) fn offers(execution: &ExecutionConfig) -> WorkerCapabilities {
             Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
         }
     };
-    WorkerCapabilities { http: execution.http, builtin: execution.builtin, programs }
+    WorkerCapabilities { images: Vec::new(), http: execution.http, builtin: execution.builtin, programs }
 }
 
 fn traced(executors: Executors, spans: &Spans, clock: &Arc<dyn Clock>) -> Executors {

@@ -418,6 +418,8 @@ pub enum Request {
     Workflow(crate::workflow::WorkflowRequest, Since<19>),
     /// Changes a hook, or publishes a delivery to one.
     Hook(crate::hook::HookRequest, Since<19>),
+    /// Changes an agent, a join token, or attempts on agents.
+    Agent(crate::agent::AgentRequest, Since<20>),
 }
 
 /// An override of one future occurrence.
@@ -504,6 +506,9 @@ pub struct WorkerCapabilities {
     pub builtin: bool,
     /// Programs.
     pub programs: Programs,
+    /// The container images that it allows, as [patterns](crate::agent::image_matches).
+    #[serde(with = "Since::<20>")]
+    pub images: Vec<Arc<str>>,
 }
 
 /// Which programs a worker runs.

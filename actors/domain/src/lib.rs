@@ -7,6 +7,7 @@
 //! Does not contain: tokio, actix, sled, openraft, HTTP or any other I/O.
 
 pub mod activity;
+pub mod agent;
 pub mod alert;
 pub mod approval;
 pub mod codec;

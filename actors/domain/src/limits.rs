@@ -182,6 +182,16 @@ pub const MATRIX_BYTES_MAX: usize = 192 * 1024;
 pub const MATRIX_PARALLEL_MAX: u32 = 1_000;
 /// Bytes of the result of a step from which a matrix comes, and of all results of a matrix that a step reads.
 pub const STEP_RESULTS_BYTES_MAX: usize = 160 * 1024;
+/// Agents of one tenant.
+pub const AGENTS_MAX: usize = 20_000;
+/// Bytes of an agent's name.
+pub const AGENT_NAME_BYTES_MAX: usize = 64;
+/// Valid join tokens of one tenant.
+pub const JOIN_TOKENS_MAX: usize = 1_000;
+/// Agents or attempts whose condition one command changes.
+pub const AGENT_CHANGES_PER_COMMAND_MAX: usize = 1_024;
+/// Bytes of the names of one run's hosts. They must fit into the command that retries the run.
+pub const HOST_NAMES_BYTES_MAX: usize = 192 * 1024;
 /// Parameters of one task.
 pub const PARAMETERS_MAX: usize = 64;
 /// Bytes of the values of one execution's parameters.

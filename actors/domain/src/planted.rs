@@ -65,6 +65,16 @@ pub enum Bug {
     ForgottenItemFailure,
     /// A retried run repeats the items that succeeded.
     RepeatedItem,
+    /// An attempt that is bound to its host is revoked when the host is silent.
+    ReplacedBoundAttempt,
+    /// A batch of hosts starts before the previous one has ended.
+    OverlappingBatches,
+    /// Hosts start although `stop_after_failures` is reached.
+    IgnoredFailureLimit,
+    /// A supervisor keeps an attempt running long after `lost_after`.
+    LateKill,
+    /// An agent skips a chunk of output when it continues an upload.
+    SkippedChunk,
 }
 
 #[cfg(feature = "planted")]

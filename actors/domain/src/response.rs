@@ -454,6 +454,9 @@ pub enum Rejection {
     /// A request on a hook was rejected.
     #[error("{0}")]
     Hook(crate::hook::HookRejection, Since<19>),
+    /// A request about agents was rejected.
+    #[error("{0}")]
+    Agent(crate::agent::AgentRejection, Since<20>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

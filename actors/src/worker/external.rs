@@ -86,7 +86,7 @@ fn held(open: &Execution) -> Option<(AttemptKey, Duration)> {
     let grant = open.grant()?;
     match &grant.holder {
         Holder::Outside { lease, .. } => Some(((open.id, grant.token), Duration::from_millis(lease.0))),
-        Holder::Node { .. } | Holder::Cluster { .. } => None,
+        Holder::Node { .. } | Holder::Cluster { .. } | Holder::Agent { .. } => None,
     }
 }
 

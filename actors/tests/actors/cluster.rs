@@ -264,7 +264,12 @@ impl TestCluster {
             Dispatcher::start(DispatcherDependencies {
                 node: id,
                 slots: 16,
-                offers: WorkerCapabilities { http: true, builtin: true, programs: Programs::Any },
+                offers: WorkerCapabilities {
+                    images: Vec::new(),
+                    http: true,
+                    builtin: true,
+                    programs: Programs::Any,
+                },
                 leader: Arc::new(FakeLeader { from: id, directory: self.directory.clone() }),
                 machine,
                 clock: clock.clone(),

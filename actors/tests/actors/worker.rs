@@ -19,7 +19,7 @@ fn renewal(node: u64, incarnation: u128, draining: bool) -> Renewal {
         node: NodeId(node),
         incarnation: Incarnation(incarnation),
         slots: 4,
-        offers: WorkerCapabilities { http: true, builtin: true, programs: Programs::Any },
+        offers: WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any },
         draining,
         wall_clock: BEGIN,
     }

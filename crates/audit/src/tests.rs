@@ -119,7 +119,8 @@ impl Driver {
 
 fn run_workload(machine: Arc<Machine>) {
     let mut driver = Driver { machine, index: 0 };
-    let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+    let offers =
+        WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
     let (node, incarnation) = WORKER;
     driver.apply(Origin::Scheduler, Request::JoinWorker { node, incarnation, slots: 4, offers });
     driver.create("acme", 1, 100);

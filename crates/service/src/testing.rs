@@ -432,7 +432,7 @@ impl TestNode {
 
     /// Joins a worker that runs the listed programs.
     pub fn worker(&self, programs: Programs) {
-        let offers = WorkerCapabilities { http: true, builtin: true, programs };
+        let offers = WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs };
         let (node, incarnation) = WORKER;
         let joined = self.scheduler(Request::JoinWorker { node, incarnation, slots: 8, offers });
         assert!(joined.outcome.is_ok(), "a worker may always join");

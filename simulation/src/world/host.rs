@@ -299,6 +299,7 @@ impl StartInputs {
                 executors: Box::new(move |_, _| Ok(executors)),
                 slots: self.slots,
                 offers: WorkerCapabilities {
+                    images: Vec::new(),
                     http: true,
                     builtin: true,
                     programs: Programs::Listed(programs),

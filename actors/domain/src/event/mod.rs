@@ -524,4 +524,6 @@ pub enum Event {
     Workflow(crate::workflow::WorkflowEvent, Since<19>),
     /// A hook changed or published a delivery.
     Hook(crate::hook::HookEvent, Since<19>),
+    /// An agent, a join token, or an attempt on an agent changed.
+    Agent(crate::agent::AgentEvent, Since<20>),
 }

@@ -103,6 +103,16 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// Its host is offline, drained or unknown, and it does not wait.
+    HostUnavailable {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
+    /// Too many other hosts of its run have failed.
+    FailureLimit {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
 }
 
 impl SkipReason {
@@ -149,6 +159,8 @@ impl SkipReason {
             | Self::ValuesDiffer { .. } => "condition",
             Self::NotApproved { .. } => "not_approved",
             Self::RunStopped { .. } => "run_stopped",
+            Self::HostUnavailable { .. } => "host_unavailable",
+            Self::FailureLimit { .. } => "failure_limit",
             Self::OwnerDisabled { .. } => "owner_disabled",
             Self::QuotaReached { .. } => "quota_reached",
         }
@@ -170,6 +182,8 @@ impl SkipReason {
             Self::NotApproved { step, .. } => return format!("the approval `{step}` was not granted").into(),
             Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
             Self::RunStopped { .. } => "its run was cancelled or timed out",
+            Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: skip)",
+            Self::FailureLimit { .. } => "too many other hosts had failed (stop_after_failures)",
             Self::NoneFailed => "its condition cannot be met: none of its dependencies failed",
             Self::Paused => "the task was paused",
             Self::OwnerDisabled { .. } => "the task's owner was a disabled user or a revoked API key",
@@ -221,6 +235,16 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// No host was available, and it does not wait.
+    HostUnavailable {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
+    /// No host took it in time.
+    HostWait {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
 }
 
 impl GiveUpCause {
@@ -235,6 +259,8 @@ impl GiveUpCause {
             Self::QueueTimeout | Self::NoPing { .. } => "queue_timeout",
             Self::OutcomeUnknown => "outcome_unknown",
             Self::StepFailed { .. } => "step_failed",
+            Self::HostUnavailable { .. } => "host_unavailable",
+            Self::HostWait { .. } => "host_wait",
             Self::Rejected { .. } => "rejected",
             Self::ApprovalExpired { .. } => "approval_expired",
         }
@@ -249,6 +275,8 @@ impl GiveUpCause {
             Self::ExecutionTimeout => "it did not finish within its time limit (execution_timeout)",
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
             Self::StepFailed { .. } => "a step of the workflow failed",
+            Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: fail)",
+            Self::HostWait { .. } => "its host was offline, drained or busy for too long (hosts.wait)",
             Self::Rejected { .. } => "the approval was rejected",
             Self::ApprovalExpired { .. } => "nobody decided before the approval expired (expires)",
             Self::NoPing { .. } => "the monitored job sent no ping in time",

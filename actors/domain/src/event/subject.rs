@@ -61,6 +61,7 @@ impl Event {
             Self::Notification(event) => event.name(),
             Self::LegalHold(event) => event.name(),
             Self::Hook(event, _) => event.name(),
+            Self::Agent(event, _) => event.name(),
             Self::Alert(event) => event.name(),
             Self::Tenant(event) => event.name(),
             Self::Deadline(event) => event.name(),
@@ -105,6 +106,7 @@ impl Event {
             Self::Deadline(event) => Some(event.task()),
             Self::Monitor(event) => event.task(),
             Self::Workflow(event, _) => Some(event.task()),
+            Self::Agent(event, _) => event.attempt().map(|(task, _)| task),
             _ => None,
         }
     }
@@ -142,6 +144,7 @@ impl Event {
             Self::Chain(run_event) => Some(run_event.run()),
             Self::Deadline(event) => event.execution(),
             Self::Workflow(event, _) => Some(event.execution()),
+            Self::Agent(event, _) => event.attempt().map(|(_, execution)| execution),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 use crate::task::sealed::Sealed;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
@@ -18,4 +19,7 @@ pub struct Binding {
     pub matrix: Option<Sealed>,
     /// For a workflow: who started it, published its event, or started or retried the chain that led to it.
     pub requesters: BTreeSet<Arc<str>>,
+    /// Its host, in a run on each host.
+    #[serde(with = "Since::<20>")]
+    pub host: Option<Arc<str>>,
 }

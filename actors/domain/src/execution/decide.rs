@@ -108,7 +108,7 @@ fn failed(execution: &Execution, ended: AttemptEnded, failure: &Failure, now: Ti
 /// killed, but a target that did not respond may still be working, and the outcome of an attempt that died is
 /// unknown.
 fn is_known_to_have_failed(execution: &Execution, class: FailureClass) -> bool {
-    let is_remote = matches!(execution.rules.requirement, Requirement::Http | Requirement::Queue(_));
+    let is_remote = matches!(execution.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
     match class {
         FailureClass::TimedOut | FailureClass::Connection => !is_remote,
         FailureClass::Died => false,
@@ -193,7 +193,10 @@ pub fn timer_expired(execution: &Execution, wait: Wait, now: Timestamp) -> Optio
             Some(Event::TaskRequeued { task, execution: id, cause: RequeueCause::RetryDue })
         }
         Wait::Queue { .. } => {
-            Some(Event::TaskTimedOut { task, execution: id, ended: None, cause: GiveUpCause::QueueTimeout })
+            let has_hosts = execution.rules.requirement.host().is_some_and(|needs| needs.selector.is_some());
+            let cause =
+                if has_hosts { GiveUpCause::HostWait { since: Since } } else { GiveUpCause::QueueTimeout };
+            Some(Event::TaskTimedOut { task, execution: id, ended: None, cause })
         }
         Wait::Whole => stop(execution, CancelCause::OutOfTime),
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::binding::Binding;
+use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::task::rules::Rules;
@@ -231,6 +232,15 @@ impl Execution {
         }
     }
 
+    /// The agent that holds its running attempt.
+    #[must_use]
+    pub fn agent(&self) -> Option<AgentId> {
+        match &self.grant()?.holder {
+            Holder::Agent { name, .. } => Some(agent_id(self.tenant, name)),
+            _ => None,
+        }
+    }
+
     /// The running attempt, if any.
     #[must_use]
     pub fn grant(&self) -> Option<&Grant> {
@@ -279,8 +289,14 @@ impl Grant {
     pub fn of_node(&self) -> Option<(NodeId, Incarnation)> {
         match self.holder {
             Holder::Node { node, incarnation } => Some((node, incarnation)),
-            Holder::Outside { .. } | Holder::Cluster { .. } => None,
+            Holder::Outside { .. } | Holder::Cluster { .. } | Holder::Agent { .. } => None,
         }
+    }
+
+    /// Whether an external worker holds it.
+    #[must_use]
+    pub fn is_leased(&self) -> bool {
+        matches!(self.holder, Holder::Outside { .. })
     }
 }
 
@@ -306,6 +322,13 @@ pub enum Holder {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// An agent, or a node as a host. A supervisor keeps the attempt across restarts.
+    Agent {
+        /// The name of the host.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
 }
 
 impl fmt::Display for Holder {
@@ -313,6 +336,7 @@ impl fmt::Display for Holder {
         match self {
             Self::Node { node, .. } => write!(formatter, "node {node}"),
             Self::Outside { worker, .. } => write!(formatter, "worker {worker}"),
+            Self::Agent { name, .. } => write!(formatter, "host {name}"),
             Self::Cluster { .. } => formatter.write_str("the cluster"),
         }
     }
@@ -348,5 +372,15 @@ pub enum CancelCause {
     StepCancelled {
         /// The format version that added this variant.
         since: Since<19>,
+    },
+    /// Its host became unavailable while it was queued, and it does not wait.
+    HostUnavailable {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
+    /// It had not started when too many other hosts of its run had failed.
+    FailureLimit {
+        /// The format version that added this variant.
+        since: Since<20>,
     },
 }

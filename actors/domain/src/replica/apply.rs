@@ -342,6 +342,7 @@ impl<'a> ApplyContext<'a> {
             Request::Notification(request) => self.notify(request),
             Request::LegalHold(request) => self.hold(request),
             Request::Hook(request, _) => self.hook(request),
+            Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
@@ -390,6 +391,7 @@ impl<'a> ApplyContext<'a> {
         self.renew_rate_limits();
         self.start_workflows();
         self.follow_workflows();
+        self.grant_to_hosts();
         self.grant();
     }
 

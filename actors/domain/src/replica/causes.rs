@@ -14,6 +14,11 @@ impl Replica {
         if let Some(brought) = &execution.cause {
             return brought.text().map(str::to_owned);
         }
+        if let Occurrence::Step { run, .. } = execution.occurrence
+            && execution.binding.as_ref().is_some_and(|binding| binding.host.is_some())
+        {
+            return self.cause_of(self.executions.get(&run)?);
+        }
         self.cause_of_occurrence(execution.task, &execution.rules, execution.id, execution.occurrence)
     }
 

@@ -10,7 +10,7 @@ use super::window::CommandTimes;
 use super::{Replica, Tenant};
 use crate::command::Change;
 use crate::event::{Event, PauseCause};
-use crate::execution::state::{Execution, Grant, Holder, Occurrence, Stage, Status};
+use crate::execution::state::{CancelCause, Execution, Grant, Holder, Occurrence, Stage, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::planted::{self, Bug};
 use crate::record::{ChainHead, Record};
@@ -65,6 +65,7 @@ impl Replica {
             Event::Notification(event) => self.evolve_notifications(record, event),
             Event::LegalHold(event) => self.evolve_legal_holds(record, event),
             Event::Hook(event, _) => self.evolve_hooks(record, event),
+            Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Deadline(event) => self.deadlines.evolve(header.tenant, event),
@@ -366,7 +367,8 @@ impl Replica {
             Stage::Queued => self.queue.push(open),
             Stage::Running(grant) => {
                 match grant.of_node() {
-                    None => drop(self.leased.insert(id)),
+                    None if grant.is_leased() => drop(self.leased.insert(id)),
+                    None => {}
                     Some(key) => {
                         if let Some(worker) = self.workers.get_mut(&key) {
                             worker.held.insert(id);
@@ -374,6 +376,9 @@ impl Replica {
                     }
                 }
                 self.queue.grant(open);
+                if let Some(agent) = open.agent() {
+                    self.hold_on_agent(&agent, id);
+                }
             }
             Stage::RunningSteps { .. } => self.queue.grant(open),
             Stage::Held | Stage::Retrying { .. } => {}
@@ -391,6 +396,9 @@ impl Replica {
                 self.queue.release(open);
                 if let Some(succeeded) = succeeded {
                     self.queue.record_target_outcome(open, succeeded, self.logged);
+                }
+                if let Some(agent) = open.agent() {
+                    return self.release_from_agent(&agent, id);
                 }
                 let Some(key) = grant.of_node() else {
                     self.leased.remove(&id);
@@ -411,7 +419,13 @@ impl Replica {
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
         if id.is_step() {
-            return self.workflows.step_ended(&open, status, result_in(&record.event));
+            // For its run, a host that went offline in the queue is the same as one that was offline before.
+            let is_skip = matches!(
+                record.event,
+                Event::TaskCancelled { cause: CancelCause::HostUnavailable { .. }, .. }
+            );
+            let status = if is_skip { Status::Skipped } else { status };
+            return self.step_ended(&open, status, result_in(&record.event));
         }
         if open.rules.is_workflow() {
             self.workflows.forget(id);

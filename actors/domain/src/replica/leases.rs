@@ -156,7 +156,9 @@ impl ApplyContext<'_> {
         let grant = open.as_ref().and_then(|open| open.grant()).cloned();
         let current = grant.as_ref().map(|grant| grant.token);
         match open.zip(grant) {
-            Some((open, grant)) if grant.token == token && grant.of_node().is_some() == of_node => {
+            Some((open, grant))
+                if grant.token == token && open.agent().is_none() && grant.of_node().is_some() == of_node =>
+            {
                 Ok((open, grant))
             }
             _ => {
@@ -184,7 +186,7 @@ impl ApplyContext<'_> {
             let Some(grant) = open.grant().filter(|grant| grant.token == end.token).cloned() else {
                 continue;
             };
-            if grant.of_node().is_some() {
+            if !grant.is_leased() {
                 continue;
             }
             if end.timed_out {

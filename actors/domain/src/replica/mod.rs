@@ -10,6 +10,7 @@
 //!
 //! Does not contain: side effects. Nothing is started, sent or stored here.
 
+pub mod agents;
 pub mod alerts;
 mod apply;
 pub mod backfills;
@@ -143,6 +144,7 @@ pub struct Replica {
     notifications: Notifications,
     legal_holds: LegalHolds,
     hooks: hooks::Hooks,
+    agents: agents::Agents,
     alerts: Alerts,
     monitors: Monitors,
     /// The configuration that each node reported.
@@ -200,6 +202,7 @@ impl Default for Replica {
             notifications: Notifications::default(),
             legal_holds: LegalHolds::default(),
             hooks: hooks::Hooks::default(),
+            agents: agents::Agents::default(),
             alerts: Alerts::default(),
             monitors: Monitors::default(),
             settings: BTreeMap::new(),
@@ -386,6 +389,7 @@ impl Replica {
             || self.ready_backfills().next().is_some()
             || self.workflows.left_over()
             || self.queue.next_workflow().is_some()
+            || self.has_host_work()
             || self.publications.left_over()
             || self.monitors.is_migrating()
             || self.workers.values().any(|worker| worker.condition == Condition::Lost)

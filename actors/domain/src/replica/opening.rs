@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Replica;
 use super::evolve::not_handled;
 use crate::event::Event;
+use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
@@ -33,7 +34,7 @@ impl Replica {
         self.turns += 1;
         let whole = if id.is_step() { self.executions.get(&occurrence.run_of(id)).cloned() } else { None };
         let source = match &whole {
-            Some(whole) => self.source_of_step(whole, occurrence),
+            Some(whole) => self.source_of_step(whole, occurrence, binding.as_deref()),
             None => self.open_in_task(slot, id),
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
@@ -86,10 +87,17 @@ impl Replica {
         self.executions.insert(id, Arc::new(execution));
     }
 
-    fn source_of_step(&self, whole: &Execution, occurrence: Occurrence) -> Option<Source> {
+    fn source_of_step(
+        &self,
+        whole: &Execution,
+        occurrence: Occurrence,
+        binding: Option<&Binding>,
+    ) -> Option<Source> {
         let Occurrence::Step { step, .. } = occurrence else { return None };
         let planned = self.workflow_run(whole.id)?.plan().steps.get(usize::from(step))?;
-        let (rules, definition) = (planned.rules.clone(), planned.definition.clone());
+        let host = binding.and_then(|binding| binding.host.as_ref());
+        let rules = host.map_or_else(|| planned.rules.clone(), |host| Arc::new(planned.rules.bound_to(host)));
+        let definition = planned.definition.clone();
         Some(Source { task: whole.task, version: whole.task_version, rules, definition })
     }
 

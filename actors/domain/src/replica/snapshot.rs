@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::agents::Agents;
 use super::alerts::Alerts;
 use super::backfills::Backfill;
 use super::bloom_index::BloomIndex;
@@ -71,6 +72,7 @@ pub struct Snapshot {
     notifications: Notifications,
     legal_holds: LegalHolds,
     hooks: Hooks,
+    agents: Agents,
     alerts: Alerts,
     monitors: Monitors,
     settings: BTreeMap<NodeId, Settings>,
@@ -128,6 +130,8 @@ struct Header {
     /// The number of parts with hooks, which follow those with runs of workflows.
     #[serde(with = "Since::<19>")]
     hooks: u64,
+    #[serde(with = "Since::<20>")]
+    agents: Agents,
 }
 
 /// Why a snapshot cannot be restored.
@@ -172,6 +176,7 @@ impl Replica {
             notifications: self.notifications.clone(),
             legal_holds: self.legal_holds.clone(),
             hooks: self.hooks.clone(),
+            agents: self.agents.clone(),
             alerts: self.alerts.clone(),
             monitors: self.monitors.clone(),
             settings: self.settings.clone(),
@@ -209,7 +214,7 @@ impl Replica {
         let alerts = read_part_if(header.has_alerts, "snapshot alerts", reader)?;
         let workflows = read_workflows(header.workflows, reader)?;
         let hooks = read_hooks(header.hooks, reader)?;
-        let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.of_node().is_none());
+        let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.is_leased());
         let leased = executions.values().filter(|open| outside(open)).map(|open| open.id).collect();
         let mut pool_users = UsageCounts::default();
         tasks.iter().for_each(|task| pool_users.add(task.tenant, task.rules.pools()));
@@ -237,6 +242,7 @@ impl Replica {
             legal_holds: header.legal_holds,
             hooks,
             alerts,
+            agents: header.agents,
             monitors: header.monitors,
             settings: header.settings,
             node_lease: header.node_lease,
@@ -257,7 +263,8 @@ impl Replica {
             bulks: bulks.into_iter().collect(),
             turns: header.turns,
             revisions: header.revisions,
-        })
+        }
+        .with_hosts())
     }
 
     /// The hash of the whole state: equal exactly when the states are.
@@ -314,6 +321,7 @@ impl Snapshot {
             trackers: self.notifications.trackers.len() as u64,
             workflows: self.workflows.len() as u64,
             hooks: self.hooks.all.len() as u64,
+            agents: self.agents.clone(),
             has_alerts: self.alerts != Alerts::default(),
             monitors: self.monitors.clone(),
             quotas: self.quotas.clone(),

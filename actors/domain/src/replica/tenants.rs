@@ -119,6 +119,7 @@ impl Replica {
         self.notifications.forget(tenant);
         self.alerts.forget(tenant);
         self.hooks.forget(tenant);
+        self.agents.forget(tenant);
         self.monitors.forget(tenant, None);
         self.quotas.set.remove(&tenant);
     }

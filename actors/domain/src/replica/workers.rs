@@ -9,6 +9,7 @@ use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use super::evolve::not_handled;
 use super::placement::{Condition, Worker};
+use crate::agent::node_host;
 use crate::codec::Since;
 use crate::command::WorkerCapabilities;
 use crate::configuration::{SettingChange, Settings};
@@ -109,6 +110,7 @@ impl Replica {
         } else {
             self.drained.remove(&node);
         }
+        self.update_host(&(TenantId::CLUSTER, node_host(node)));
         let condition = self.condition_of(node);
         for ((other, _), worker) in &mut self.workers {
             if *other == node && worker.condition != Condition::Lost {

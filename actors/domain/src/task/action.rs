@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::timestamp::Span;
+use crate::words::words;
 use crate::workflow::Step;
 
 /// The work of an execution.
@@ -38,9 +39,17 @@ pub enum Action {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// Runs a container on a host that allows its image.
+    Container(ContainerAction, Since<20>),
 }
 
 impl Action {
+    /// Whether an agent can run it.
+    #[must_use]
+    pub fn runs_on_hosts(&self) -> bool {
+        matches!(self, Self::Http(_) | Self::Process(_) | Self::Container(..))
+    }
+
     /// The steps of a workflow; none for other actions.
     #[must_use]
     pub fn steps(&self) -> &[Step] {
@@ -131,6 +140,50 @@ impl ProcessAction {
         }
     }
 }
+
+/// A container to run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContainerAction {
+    /// The image.
+    pub image: String,
+    /// The command and its arguments; the image's own if empty.
+    pub command: Vec<String>,
+    /// Replaces the image's entry point, unless it is empty.
+    pub entrypoint: Vec<String>,
+    /// Variables set beside the scheduler's own.
+    pub env: BTreeMap<String, String>,
+    /// Paths of the host that it sees.
+    pub mounts: Vec<Mount>,
+    /// Its resource limits.
+    pub limits: ProcessLimits,
+    /// When the image is downloaded.
+    pub pull: Pull,
+}
+
+/// A path of the host inside a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    /// The absolute path on the host.
+    pub source: String,
+    /// The absolute path in the container.
+    pub target: String,
+    /// Whether the container can only read it.
+    pub read_only: bool,
+}
+
+/// When a container's image is downloaded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pull {
+    /// If the host does not have it.
+    #[default]
+    Missing,
+    /// Before every attempt.
+    Always,
+    /// Never.
+    Never,
+}
+
+words!(Pull { "missing" => Missing, "always" => Always, "never" => Never });
 
 /// A program's resource limits. An absent value means the node's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -45,7 +45,7 @@ impl Claims {
             guard: definition
                 .circuit_breaker
                 // Each step has a breaker for its own target.
-                .filter(|_| !matches!(definition.action, Action::Workflow { .. }))
+                .filter(|_| !definition.has_steps())
                 .map(|breaker| Guard { target: target(&definition.action), breaker }),
         };
         (claims != Self::default()).then_some(claims)
@@ -65,6 +65,7 @@ pub fn target(action: &Action) -> Arc<str> {
         Action::Http(call) => format!("http:{}", host(&call.url)).into(),
         Action::Process(process) => format!("process:{}", process.program).into(),
         Action::Queue { queue, .. } => format!("queue:{queue}").into(),
+        Action::Container(container, _) => format!("container:{}", container.image).into(),
         Action::Builtin { .. } => "builtin".into(),
         Action::Workflow { .. } => "workflow".into(),
     }

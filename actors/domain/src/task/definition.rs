@@ -3,6 +3,7 @@
 //! Numbers that a client writes with a fraction are integers per mille here: nothing replicated computes with
 //! floats.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,10 +13,12 @@ use super::action::Action;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
 use super::trigger::Trigger;
+use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::deadline::Deadline;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
+use crate::workflow::{Step, StepWork};
 
 pub use crate::released::in_task_definition::*;
 
@@ -88,6 +91,12 @@ pub struct Definition {
     /// Its parameters, by name.
     #[serde(with = "Since::<19>")]
     pub parameters: BTreeMap<String, Parameter>,
+    /// The hosts that run it. For a workflow, the default of its steps.
+    #[serde(with = "Since::<20>")]
+    pub hosts: Option<Box<Hosts>>,
+    /// How long an attempt may be out of contact with the cluster.
+    #[serde(with = "Since::<20>")]
+    pub lost_after: Option<Span>,
 }
 
 /// The rights with which a definition was saved.
@@ -147,9 +156,36 @@ impl Definition {
             max_losses: None,
             deadline: None,
             parameters: BTreeMap::new(),
+            hosts: None,
+            lost_after: None,
         }
     }
 
+    /// Whether its executions are runs with steps: it is a workflow, or it runs on each host.
+    #[must_use]
+    pub fn has_steps(&self) -> bool {
+        matches!(self.action, Action::Workflow { .. })
+            || self.hosts.as_ref().is_some_and(|hosts| hosts.is_each())
+    }
+
+    /// The steps of its runs. An action that runs on each host is a single step, [`Definition::HOSTS_STEP`].
+    #[must_use]
+    pub fn steps(&self) -> Cow<'_, [Step]> {
+        if matches!(self.action, Action::Workflow { .. }) || !self.has_steps() {
+            return self.action.steps().into();
+        }
+        vec![Step::new(Self::HOSTS_STEP, StepWork::Action(self.action.clone()))].into()
+    }
+
+    /// The hosts of one of its steps.
+    #[must_use]
+    pub fn hosts_of<'a>(&'a self, step: &'a Step) -> Option<&'a Hosts> {
+        let hosts = step.hosts.as_deref().or(self.hosts.as_deref());
+        hosts.filter(|_| step.action().is_some_and(Action::runs_on_hosts))
+    }
+
+    /// The name of the only step of a task that runs on each host.
+    pub const HOSTS_STEP: &'static str = "hosts";
     /// How long an attempt may take by default.
     pub const TIMEOUT: Span = Span::minutes(5);
     /// The priority by default.

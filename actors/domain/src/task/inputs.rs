@@ -113,6 +113,7 @@ fn document(action: &mut Action) -> Result<(&'static str, &mut Option<String>), 
         Action::Process(process) => ("stdin", &mut process.stdin),
         Action::Queue { payload, .. } => ("the payload", payload),
         Action::Builtin { parameters, .. } => ("the parameters", parameters),
+        Action::Container(..) => return Err(InputsError::NotJson { what: "a container" }),
         Action::Workflow { .. } => return Err(InputsError::NotJson { what: "a workflow" }),
     })
 }

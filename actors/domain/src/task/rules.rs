@@ -11,6 +11,7 @@ use super::definition::{Definition, Delivery, Misfire, Overlap, Retry};
 use super::listening::Listening;
 use super::retry_on::RetryOn;
 use super::trigger::{AfterCondition, IfPast, Trigger};
+use crate::agent::{self, HostRequirement, HostSelector};
 use crate::codec::Since;
 use crate::deadline::DeadlineRule;
 use crate::identifier::TaskId;
@@ -67,6 +68,9 @@ pub struct Rules {
     /// The largest share of each pool that one of its steps needs.
     #[serde(with = "Since::<19>")]
     pub step_resources: BTreeMap<Arc<str>, u32>,
+    /// How long an attempt on a host may be out of contact; `None` for [`agent::LOST_AFTER`].
+    #[serde(with = "Since::<20>")]
+    pub lost_after: Option<Span>,
 }
 
 /// The dependencies of a task.
@@ -126,6 +130,46 @@ pub enum Requirement {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// Running a container with this image.
+    Container(Arc<str>, Since<20>),
+    /// A host that runs the attempt under a supervisor.
+    Host(Arc<HostRequirement>, Since<20>),
+}
+
+impl Requirement {
+    /// The host that it needs, if any.
+    #[must_use]
+    pub fn host(&self) -> Option<&HostRequirement> {
+        match self {
+            Self::Host(needs, _) => Some(needs),
+            _ => None,
+        }
+    }
+
+    /// The capability that the action needs, wherever it runs.
+    #[must_use]
+    pub fn work(&self) -> &Self {
+        self.host().map_or(self, |needs| &needs.work)
+    }
+
+    fn of(definition: &Definition) -> Self {
+        let work = match &definition.action {
+            Action::Workflow { .. } => Self::Workflow { since: Since },
+            _ if definition.has_steps() => return Self::Workflow { since: Since },
+            Action::Http(_) => Self::Http,
+            Action::Process(process) => Self::Process(process.program.as_str().into()),
+            Action::Container(container, _) => Self::Container(container.image.as_str().into(), Since),
+            Action::Queue { queue, .. } => Self::Queue(queue.as_str().into()),
+            Action::Builtin { .. } => Self::Builtin,
+        };
+        let hosts = definition.hosts.as_ref();
+        if !definition.action.runs_on_hosts() || hosts.is_none() && definition.lost_after.is_none() {
+            return work;
+        }
+        let selector = hosts.map(|hosts| hosts.selector.clone());
+        let if_offline = hosts.map(|hosts| hosts.if_offline).unwrap_or_default();
+        Self::Host(Arc::new(HostRequirement { selector, if_offline, work }), Since)
+    }
 }
 
 impl Rules {
@@ -141,13 +185,9 @@ impl Rules {
             Trigger::Once { at, if_past } => Timing::Once { at: *at, run_if_past: *if_past == IfPast::Run },
             Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual => Timing::Unscheduled,
         };
-        let requirement = match &definition.action {
-            Action::Http(_) => Requirement::Http,
-            Action::Process(process) => Requirement::Process(process.program.as_str().into()),
-            Action::Queue { queue, .. } => Requirement::Queue(queue.as_str().into()),
-            Action::Builtin { .. } => Requirement::Builtin,
-            Action::Workflow { .. } => Requirement::Workflow { since: Since },
-        };
+        let requirement = Requirement::of(definition);
+        let host_wait =
+            definition.hosts.as_ref().filter(|_| requirement.host().is_some()).and_then(|it| it.wait);
         let mut step_resources = BTreeMap::new();
         for (pool, share) in definition.action.steps().iter().flat_map(|step| &step.resources) {
             let largest: &mut u32 = step_resources.entry(pool.as_str().into()).or_default();
@@ -163,7 +203,7 @@ impl Rules {
             retry_on: definition.retry_on.clone().map(Box::new),
             timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
-            queue_timeout: definition.queue_timeout,
+            queue_timeout: host_wait.or(definition.queue_timeout),
             jitter: definition.jitter,
             max_runs: definition.max_runs,
             pause_after_failures: definition.pause_after_failures,
@@ -176,10 +216,33 @@ impl Rules {
             deadline: DeadlineRule::of(definition).map(Box::new),
             has_parameters: !definition.parameters.is_empty(),
             step_resources,
+            lost_after: definition.lost_after,
         }
     }
 
-    /// Whether its action is a workflow.
+    /// Whether only one host may run its attempts.
+    #[must_use]
+    pub fn is_bound(&self) -> bool {
+        self.requirement.host().is_some_and(|needs| needs.bound_to().is_some())
+    }
+
+    /// How long an attempt on a host may be out of contact with the cluster.
+    #[must_use]
+    pub fn contact_timeout(&self) -> Span {
+        self.lost_after.unwrap_or(agent::LOST_AFTER)
+    }
+
+    /// These rules for one of the matching hosts. It must still have the labels when its turn comes.
+    #[must_use]
+    pub fn bound_to(&self, host: &Arc<str>) -> Self {
+        let Some(needs) = self.requirement.host() else { return self.clone() };
+        let labels = needs.selector.as_ref().map(|selector| selector.labels.clone()).unwrap_or_default();
+        let selector = Some(HostSelector { labels, names: [host.clone()].into() });
+        let needs = HostRequirement { selector, if_offline: needs.if_offline, work: needs.work.clone() };
+        Self { requirement: Requirement::Host(Arc::new(needs), Since), ..self.clone() }
+    }
+
+    /// Whether its executions are runs with steps: it is a workflow, or it runs on each host.
     #[must_use]
     pub fn is_workflow(&self) -> bool {
         matches!(self.requirement, Requirement::Workflow { .. })

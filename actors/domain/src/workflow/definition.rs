@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::Hosts;
+use crate::codec::Since;
 use crate::task::action::Action;
 use crate::task::definition::Retry;
 use crate::task::retry_on::RetryOn;
@@ -37,6 +39,9 @@ pub struct Step {
     pub max_losses: Option<u32>,
     /// Shares of pools that each of its executions holds, besides those that the run holds.
     pub resources: BTreeMap<String, u32>,
+    /// Replaces the task's `hosts`.
+    #[serde(with = "Since::<20>")]
+    pub hosts: Option<Box<Hosts>>,
 }
 
 impl Step {
@@ -56,6 +61,7 @@ impl Step {
             retry_on: None,
             max_losses: None,
             resources: BTreeMap::new(),
+            hosts: None,
         }
     }
 

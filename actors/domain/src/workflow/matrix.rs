@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Axis;
 use crate::json::{Json, quoted};
-use crate::limits::{MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX};
+use crate::limits::{HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX};
 use crate::task::sealed::Sealed;
 
 /// The axes of a matrix by name, with each value as JSON text.
@@ -26,6 +26,14 @@ pub enum MatrixError {
     /// The values are too long.
     #[error("matrix: the values have more than {MATRIX_BYTES_MAX} bytes")]
     TooLong,
+    /// No host matches.
+    #[error("hosts: no host matches")]
+    NoHost,
+    /// Too many hosts match.
+    #[error(
+        "hosts: more than {MATRIX_ITEMS_MAX} hosts match, or their names have more than {HOST_NAMES_BYTES_MAX} bytes"
+    )]
+    TooManyHosts,
 }
 
 impl Matrix {
@@ -55,6 +63,31 @@ impl Matrix {
             found.push((name.as_str().into(), texts.collect()));
         }
         Ok(Self(found))
+    }
+
+    /// The matrix with one axis, `host`.
+    ///
+    /// # Errors
+    /// [`MatrixError`].
+    pub fn of_hosts(hosts: &[Arc<str>]) -> Result<Self, MatrixError> {
+        if hosts.is_empty() {
+            return Err(MatrixError::NoHost);
+        }
+        let bytes: usize = hosts.iter().map(|name| name.len() + 1).sum();
+        if hosts.len() > MATRIX_ITEMS_MAX || bytes > HOST_NAMES_BYTES_MAX {
+            return Err(MatrixError::TooManyHosts);
+        }
+        let names = hosts.iter().map(|name| Sealed::in_clear(quoted(name).into_bytes()));
+        Ok(Self(vec![("host".into(), names.collect())]))
+    }
+
+    /// The host of an item of a matrix [of hosts](Self::of_hosts).
+    #[must_use]
+    pub fn host(&self, index: u32) -> Option<Arc<str>> {
+        match Json::parse(self.0.first()?.1.get(index as usize)?.text()?)? {
+            Json::Text(name) => Some(name.into()),
+            _ => None,
+        }
     }
 
     /// The number of items.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Matrix;
+use crate::codec::Since;
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Hash;
@@ -94,6 +95,9 @@ pub struct KeptStep {
     pub succeeded: Vec<u32>,
     /// Its results by item, or at 0 without a matrix, if [a later step reads them](super::PlannedStep::is_read).
     pub results: Vec<(u32, Sealed)>,
+    /// Its hosts by item, if it ran on each host. A retry keeps them.
+    #[serde(with = "Since::<20>")]
+    pub hosts: Vec<Arc<str>>,
 }
 
 /// A fact about a run of a workflow. Its steps have the events of ordinary executions.

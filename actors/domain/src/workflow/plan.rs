@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{Axis, Step, StepWork, When};
+use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
@@ -26,6 +27,8 @@ pub struct Plan {
 pub struct PlannedStep {
     /// The step as it was defined.
     pub step: Step,
+    /// Its hosts, if it runs on each of them.
+    pub each_host: Option<Hosts>,
     /// Its name.
     pub name: Arc<str>,
     /// The steps that it needs.
@@ -50,13 +53,13 @@ pub struct PlannedStep {
 }
 
 impl Plan {
-    /// Returns the plan of a definition, which has no steps unless it is a workflow.
+    /// Returns the plan of a definition, which has no steps unless it is a workflow or runs on each host.
     ///
     /// Needs that do not precede their step are dropped, so that a run always ends. Validation rejects them.
     #[must_use]
     pub fn of(definition: &Definition) -> Self {
         let mut steps: Vec<PlannedStep> = Vec::new();
-        for step in definition.action.steps() {
+        for step in definition.steps().iter() {
             let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
             let needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
             let inherited = needs.iter().flat_map(|need| &steps[*need].ancestors);
@@ -81,6 +84,7 @@ impl Plan {
             let own = step_definition(definition, step);
             steps.push(PlannedStep {
                 step: step.clone(),
+                each_host: definition.hosts_of(step).filter(|hosts| hosts.is_each()).cloned(),
                 name: step.name.as_str().into(),
                 needs,
                 ancestors,
@@ -140,7 +144,15 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
         None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
     };
+    let hosts = workflow.hosts_of(step).map(|hosts| {
+        let default_wait = workflow.queue_timeout.or(hosts.is_each().then_some(Hosts::WAIT_OF_EACH));
+        Box::new(Hosts { run: RunOn::One, wait: hosts.wait.or(default_wait), ..hosts.clone() })
+    });
     Definition {
+        hosts,
+        lost_after: workflow.lost_after,
+        // Only a task that runs on each host has inputs.
+        inputs: workflow.inputs.clone(),
         kind: workflow.kind,
         timeout: step.timeout.unwrap_or(workflow.timeout),
         queue_timeout: workflow.queue_timeout,

@@ -105,7 +105,8 @@ impl World {
 
     pub(in super::super) fn join(&mut self, slots: u32) {
         self.workers += 1;
-        let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+        let offers =
+            WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
         let node = NodeId(1);
         let incarnation = Incarnation(self.workers);
         self.scheduler(Request::JoinWorker { node, incarnation, slots, offers })

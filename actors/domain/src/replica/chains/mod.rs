@@ -14,6 +14,8 @@ mod runs;
 mod steps;
 mod workflows;
 
+pub(super) use workflows::ended_without_worker;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

@@ -33,7 +33,12 @@ impl ApplyContext<'_> {
         fire: impl FnOnce(&OpenExecutions) -> Vec<Event>,
     ) -> Vec<Event> {
         let Some(monitor) = self.replica.monitors.get(task.tenant, task.id) else {
-            return self.skip_if_blocked(task, fire(&self.replica.executions), next);
+            let events = self.skip_if_blocked(task, fire(&self.replica.executions), next);
+            let Some(needs) = task.rules.requirement.host() else { return events };
+            return events
+                .into_iter()
+                .map(|event| self.skip_without_host(task.tenant, needs, event))
+                .collect();
         };
         // The overlap policy does not apply: the job starts whether or not its last run has ended.
         let mut events = fire(&OpenExecutions::new());

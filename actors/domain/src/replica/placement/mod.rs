@@ -17,6 +17,7 @@ mod breakers;
 mod change;
 mod classes;
 mod external;
+mod hosts;
 mod limits;
 mod queue;
 mod rate_limit;
@@ -26,6 +27,7 @@ mod waits;
 mod worker;
 
 pub use self::breakers::{Breaker, BreakerState};
+pub(super) use self::hosts::HostLane;
 pub use self::limits::{ConcurrencyLimit, LimitState};
 pub use self::queue::{Queue, QueueSnapshot};
 pub use self::shares::OVERTAKES_MAX;

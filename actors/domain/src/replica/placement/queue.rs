@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::breakers::Breaker;
+use super::hosts::HostLanes;
 use super::limits::{ConcurrencyLimit, LimitSnapshot, LimitState};
 use super::rate_limit::StartRateLimit;
 use super::shares::{LEVELS, OvertakeCounts, Rounds, Share};
@@ -23,6 +24,7 @@ use crate::timestamp::Timestamp;
 pub struct Queue {
     pub(super) tenants: BTreeMap<TenantId, TenantQueue>,
     lanes: BTreeMap<Requirement, Lane>,
+    pub(super) hosts: HostLanes,
     rounds: Rounds,
     waiting: [usize; LEVELS],
     length: usize,
@@ -174,9 +176,11 @@ impl Queue {
         let Some(tenant_queue) = self.tenants.get_mut(&tenant) else { return };
         let lanes = &mut self.lanes;
         let attended = &self.attended;
+        let hosts = &mut self.hosts;
         tenant_queue.settle(|requirement| match requirement {
             Requirement::Queue(queue) => attended.contains_key(&(tenant, queue.clone())),
             Requirement::Workflow { .. } => true,
+            Requirement::Host(needs, _) => hosts.matching(tenant, needs).next().is_some(),
             other => lanes.get(other).is_some_and(|lane| lane.has_worker),
         });
         while let Some(key) = tenant_queue.changed.pop_first() {
@@ -189,6 +193,11 @@ impl Queue {
             }
             if matches!(key.1, Requirement::Workflow { .. }) {
                 keep(&mut self.startable, &(key.0, tenant), tenant_queue.is_runnable(&key));
+                continue;
+            }
+            if key.1.host().is_some() {
+                let is_runnable = tenant_queue.is_runnable(&key);
+                hosts.set_runnable(tenant, key, is_runnable);
                 continue;
             }
             let share = tenant_queue.is_runnable(&key).then(|| tenant_queue.share(key.0));
@@ -272,6 +281,7 @@ impl Queue {
         self.runnable.retain(|(owner, ..)| *owner != tenant);
         self.blocked.retain(|(owner, ..)| *owner != tenant);
         self.startable.retain(|(_, owner)| *owner != tenant);
+        self.hosts.forget(tenant);
         self.throttled.remove(&tenant);
         self.reported.retain(|(owner, _)| *owner != tenant);
     }

@@ -48,6 +48,8 @@ pub(super) struct TenantQueue {
     /// Lanes whose runnable state may have changed.
     pub(super) changed: BTreeSet<LaneKey>,
     unsettled: bool,
+    /// Whether it was at its concurrency limit when it was last settled.
+    was_full: bool,
 }
 
 /// How far below the highest priority an execution is.
@@ -298,7 +300,8 @@ impl TenantQueue {
         if !std::mem::take(&mut self.unsettled) {
             return;
         }
-        if self.limits.contains_key(&ConcurrencyLimit::Tenant) {
+        if self.is_full() != self.was_full {
+            self.was_full = !self.was_full;
             self.touch_all();
             self.unsettled = false;
         }
@@ -440,9 +443,12 @@ fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i32) {
     }
 }
 
-/// Whether an execution occupies a node's slot while it runs. Workflows and executions of external workers do not.
+/// Whether an execution occupies a node's slot while it runs. Those of workflows, external workers and hosts do not.
 pub(super) fn takes_a_slot(execution: &Execution) -> bool {
-    !matches!(execution.rules.requirement, Requirement::Queue(_) | Requirement::Workflow { .. })
+    !matches!(
+        execution.rules.requirement,
+        Requirement::Queue(_) | Requirement::Workflow { .. } | Requirement::Host(..)
+    )
 }
 
 /// The target of an execution that has a breaker.

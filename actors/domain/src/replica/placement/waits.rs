@@ -61,7 +61,11 @@ impl Queue {
         }
         // External workers come and go without notice.
         let is_external = matches!(requirement, crate::task::rules::Requirement::Queue(_));
-        if !is_external && !execution.rules.is_workflow() && !self.has_capable_worker(requirement) {
+        let has_worker = match requirement.host() {
+            Some(needs) => self.available_hosts(execution.tenant, needs).next().is_some(),
+            None => is_external || execution.rules.is_workflow() || self.has_capable_worker(requirement),
+        };
+        if !has_worker {
             return Some(WaitsFor::Worker);
         }
         if let Some((_, most)) = side.task.filter(|(task, most)| !tenant_queue.task_admits(*task, *most)) {

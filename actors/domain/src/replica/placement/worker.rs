@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::image_matches;
 use crate::command::{Programs, WorkerCapabilities};
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::task::rules::Requirement;
@@ -59,7 +60,13 @@ impl WorkerCapabilities {
                 Programs::Any => true,
                 Programs::Listed(listed) => listed.contains(program),
             },
-            Requirement::Queue(_) | Requirement::Workflow { .. } | Requirement::Approval { .. } => false,
+            Requirement::Container(image, _) => {
+                self.images.iter().any(|pattern| image_matches(pattern, image))
+            }
+            Requirement::Host(..)
+            | Requirement::Queue(_)
+            | Requirement::Workflow { .. }
+            | Requirement::Approval { .. } => false,
         }
     }
 }

@@ -137,7 +137,12 @@ fn waiting_for_a_pool_blocks_no_other_task() {
 #[test]
 fn an_execution_without_a_capable_worker_reserves_nothing() {
     let mut world = World::new();
-    let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Listed(Vec::new()) };
+    let offers = WorkerCapabilities {
+        images: Vec::new(),
+        http: true,
+        builtin: true,
+        programs: Programs::Listed(Vec::new()),
+    };
     world
         .scheduler(Request::JoinWorker { node: WORKER.0, incarnation: WORKER.1, slots: 8, offers })
         .expect("joins");

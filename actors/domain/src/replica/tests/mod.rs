@@ -134,7 +134,8 @@ impl World {
     }
 
     pub(super) fn join(&mut self, worker: (NodeId, Incarnation), slots: u32) {
-        let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+        let offers =
+            WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
         let request = Request::JoinWorker { node: worker.0, incarnation: worker.1, slots, offers };
         self.scheduler(request).expect("a worker may always join");
     }

@@ -88,6 +88,7 @@ fn a_worker_that_changes_its_slots_keeps_its_attempts() {
 fn a_worker_is_granted_only_work_that_it_can_run() {
     let mut world = World::new();
     let offers = WorkerCapabilities {
+        images: Vec::new(),
         http: true,
         builtin: true,
         programs: Programs::Listed(vec!["/bin/true".into()]),
@@ -324,7 +325,8 @@ fn a_late_join_does_not_displace_the_current_incarnation() {
     let mut world = World::with_worker(8);
     world.join(RESTARTED, 8);
     running(&mut world, &definition());
-    let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+    let offers =
+        WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
     let late = Request::JoinWorker { node: WORKER.0, incarnation: WORKER.1, slots: 8, offers };
     assert_eq!(world.scheduler(late), Err(Rejection::UnknownWorker));
     let grant = world.only_open().grant().cloned().expect("the holder is unchanged");

@@ -164,7 +164,12 @@ impl Player {
                 self.starts += 1;
                 let incarnation = Incarnation(self.starts);
                 self.workers.insert(*node, incarnation);
-                let offers = WorkerCapabilities { http: true, builtin: true, programs: Programs::Any };
+                let offers = WorkerCapabilities {
+                    images: Vec::new(),
+                    http: true,
+                    builtin: true,
+                    programs: Programs::Any,
+                };
                 let node = NodeId(u64::from(*node));
                 self.scheduler(Request::JoinWorker { node, incarnation, slots: 2, offers })
             }

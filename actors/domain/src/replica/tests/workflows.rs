@@ -163,7 +163,14 @@ impl World {
 }
 
 fn kept(step: u16, status: Status) -> KeptStep {
-    KeptStep { step, status: Some(status), items: None, succeeded: Vec::new(), results: Vec::new() }
+    KeptStep {
+        step,
+        status: Some(status),
+        items: None,
+        succeeded: Vec::new(),
+        results: Vec::new(),
+        hosts: Vec::new(),
+    }
 }
 
 const ITEMS: [&str; 3] = [r#"test{"n":0}"#, r#"test{"n":1}"#, r#"test{"n":2}"#];

@@ -8,16 +8,18 @@
 mod approvals;
 mod moves;
 mod retry;
+mod rollout;
 mod run;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub(in crate::replica) use moves::ended_without_worker;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
-use crate::event::Event;
+use crate::event::{Event, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::Record;
@@ -72,7 +74,9 @@ impl Workflows {
             self.due.remove(&id);
         }
     }
+}
 
+impl Replica {
     /// Handles the end of a step's execution.
     pub(in crate::replica) fn step_ended(
         &mut self,
@@ -81,11 +85,23 @@ impl Workflows {
         result: Option<&Sealed>,
     ) {
         let Occurrence::Step { run, step, item, .. } = open.occurrence else { return };
-        self.change(run, |run| run.ended(step.into(), item, open.id, status, result));
+        let (step, executions) = (usize::from(step), &self.executions);
+        self.workflows.change(run, |run| {
+            let was_stopped = run.has_reached_failure_limit(step);
+            run.ended(step, item, open.id, status, result);
+            if !was_stopped && run.has_reached_failure_limit(step) {
+                run.stop_waiting_hosts(step, |id| executions.get(id).is_none_or(|open| open.attempts > 0));
+            }
+        });
     }
-}
 
-impl Replica {
+    /// Whether an execution must not begin, because too many other hosts of its step have failed.
+    pub(in crate::replica) fn is_past_failure_limit(&self, open: &Execution) -> bool {
+        let Occurrence::Step { run, step, .. } = open.occurrence else { return false };
+        open.attempts == 0
+            && self.workflow_run(run).is_some_and(|run| run.has_reached_failure_limit(step.into()))
+    }
+
     /// The run of an open execution of a workflow, from the start of its first step.
     #[must_use]
     pub fn workflow_run(&self, run: ExecutionId) -> Option<&WorkflowRun> {
@@ -112,6 +128,14 @@ impl Replica {
                 execution, occurrence: Occurrence::Step { run, step, item, .. }, ..
             } => {
                 self.workflows.change(*run, |run| run.began((*step).into(), *item, *execution));
+            }
+            Event::TaskSkipped {
+                occurrence: Occurrence::Step { run, step, item: Some(item), .. },
+                reason,
+                ..
+            } => {
+                let is_cancelled = matches!(reason, SkipReason::RunStopped { .. });
+                self.workflows.change(*run, |run| run.host_skipped((*step).into(), *item, is_cancelled));
             }
             Event::TaskSkipped { execution, occurrence: Occurrence::Step { run, step, .. }, .. } => {
                 self.workflows

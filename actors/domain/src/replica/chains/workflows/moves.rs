@@ -17,6 +17,7 @@ use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
+use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::AfterCondition;
 use crate::timestamp::Timestamp;
@@ -68,13 +69,19 @@ impl Decider<'_> {
         match next {
             Move::Stop(step) => {
                 // Only the run has timed out; its steps are cancelled.
-                let cause = self.run.stopped.filter(|cause| *cause != CancelCause::OutOfTime);
-                let cause = cause.unwrap_or(CancelCause::RunTimedOut { since: Since });
+                let cause = match self.run.stopped {
+                    Some(CancelCause::OutOfTime) => CancelCause::RunTimedOut { since: Since },
+                    Some(cause) => cause,
+                    None => CancelCause::FailureLimit { since: Since },
+                };
                 let open = self.replica.executions.get(&step);
                 open.and_then(|open| execution_rules::stop(open, cause)).into_iter().collect()
             }
             Move::Decide(step) => self.decide(step),
-            Move::StartItem(step, item) => vec![self.scheduled(step, Some(item), false)],
+            Move::StartItem(step, item) => vec![match self.reason_to_skip_host(step, item) {
+                Some(reason) => self.skipped(step, Some(item), reason),
+                None => self.scheduled(step, Some(item), false),
+            }],
             Move::Finish => vec![self.finished()],
         }
     }
@@ -88,7 +95,7 @@ impl Decider<'_> {
             Json::null()
         };
         if let Some(reason) = self.reason_to_skip(step, &values) {
-            return vec![self.skipped(step, reason)];
+            return vec![self.skipped(step, None, reason)];
         }
         let (task, run, name) = (self.whole.task, self.whole.id, planned.name.clone());
         let execution = self.identify(step, None).0;
@@ -96,10 +103,20 @@ impl Decider<'_> {
             let requested = WorkflowEvent::ApprovalRequested { task, run, execution, name };
             return vec![self.scheduled(step, None, true), Event::Workflow(requested, Since)];
         }
-        if planned.step.matrix.is_empty() {
-            return vec![self.scheduled(step, None, false)];
-        }
-        match Matrix::of(&planned.step.matrix, &values) {
+        let kept_hosts = &self.run.steps[step].rollout.kept_hosts;
+        let matrix = match &planned.each_host {
+            Some(_) if !kept_hosts.is_empty() => Matrix::of_hosts(kept_hosts),
+            Some(hosts) => Matrix::of_hosts(&self.replica.hosts_matching(self.whole.tenant, &hosts.selector)),
+            None if planned.step.matrix.is_empty() => {
+                return vec![if self.lacks_host(&planned.rules) {
+                    self.skipped(step, None, SkipReason::HostUnavailable { since: Since })
+                } else {
+                    self.scheduled(step, None, false)
+                }];
+            }
+            None => Matrix::of(&planned.step.matrix, &values),
+        };
+        match matrix {
             Ok(matrix) => {
                 let (step, matrix) = (position(step), Arc::new(matrix));
                 vec![Event::Workflow(WorkflowEvent::MatrixExpanded { task, run, step, name, matrix }, Since)]
@@ -154,6 +171,27 @@ impl Decider<'_> {
         }
     }
 
+    fn lacks_host(&self, rules: &Rules) -> bool {
+        rules.requirement.host().is_some_and(|needs| self.replica.skips_for_host(self.whole.tenant, needs))
+    }
+
+    fn host(&self, step: usize, item: u32) -> Option<Arc<str>> {
+        self.run.plan.steps[step].each_host.as_ref()?;
+        self.run.steps[step].matrix.as_ref()?.host(item)
+    }
+
+    fn reason_to_skip_host(&self, step: usize, item: u32) -> Option<SkipReason> {
+        let (planned, host) = (&self.run.plan.steps[step], self.host(step, item)?);
+        if self.run.stops(planned) {
+            Some(SkipReason::RunStopped { since: Since })
+        } else if self.run.has_reached_failure_limit(step) {
+            Some(SkipReason::FailureLimit { since: Since })
+        } else {
+            self.lacks_host(&planned.rules.bound_to(&host))
+                .then_some(SkipReason::HostUnavailable { since: Since })
+        }
+    }
+
     fn identify(&self, step: usize, item: Option<u32>) -> (ExecutionId, Occurrence) {
         let (run, round) = (self.whole.id, self.run.round);
         let occurrence = Occurrence::Step { run, round, step: position(step), item, since: Since };
@@ -163,7 +201,13 @@ impl Decider<'_> {
     fn binding(&self, step: usize, item: Option<u32>) -> Arc<Binding> {
         let matrix = self.run.steps[step].matrix.as_ref().zip(item);
         let matrix = matrix.map(|(matrix, item)| Sealed::in_clear(matrix.item(item).into_bytes()));
-        Arc::new(Binding { step: Some(self.run.plan.steps[step].name.clone()), matrix, ..Binding::default() })
+        let host = item.and_then(|item| self.host(step, item));
+        Arc::new(Binding {
+            step: Some(self.run.plan.steps[step].name.clone()),
+            matrix,
+            host,
+            ..Binding::default()
+        })
     }
 
     /// The task's next occurrence, which a step leaves unchanged.
@@ -186,8 +230,8 @@ impl Decider<'_> {
         }
     }
 
-    fn skipped(&self, step: usize, reason: SkipReason) -> Event {
-        let (execution, occurrence) = self.identify(step, None);
+    fn skipped(&self, step: usize, item: Option<u32>, reason: SkipReason) -> Event {
+        let (execution, occurrence) = self.identify(step, item);
         Event::TaskSkipped {
             slot: self.whole.slot,
             task: self.whole.task,
@@ -197,7 +241,7 @@ impl Decider<'_> {
             task_version: self.whole.task_version,
             next: self.next(),
             reason,
-            binding: Some(self.binding(step, None)),
+            binding: Some(self.binding(step, item)),
         }
     }
 
@@ -216,7 +260,13 @@ impl Decider<'_> {
         }
         let failed = named(Status::is_failure);
         if let Some(first) = failed.first() {
+            let hosts =
+                self.run.steps.iter().map(|state| &state.rollout).find(|rollout| rollout.failures > 0);
             let error = match failed.len() {
+                1 if let Some(hosts) = hosts.filter(|_| self.run.steps.len() == 1) => match hosts.total {
+                    0 => "no host could be chosen".to_owned(),
+                    total => format!("it failed on {} of {total} hosts", hosts.failures),
+                },
                 1 => format!("step {first} failed"),
                 count => format!("step {first} and {} more failed", count - 1),
             };
@@ -234,7 +284,7 @@ impl Decider<'_> {
 }
 
 /// The end of an execution that no worker ran, and that therefore has no fencing token.
-pub(super) fn ended_without_worker(
+pub(in crate::replica) fn ended_without_worker(
     started_at: Timestamp,
     finished_at: Timestamp,
     failure: Option<(FailureClass, String)>,

@@ -63,12 +63,12 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
             continue;
         };
         if recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped)) {
-            kept.push(KeptStep { succeeded: Vec::new(), ..before.clone() });
+            kept.push(KeptStep { succeeded: Vec::new(), hosts: Vec::new(), ..before.clone() });
             continue;
         }
         repeated.insert(position);
         let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
-        if !succeeded.is_empty() {
+        if !succeeded.is_empty() || !before.hosts.is_empty() {
             let results =
                 before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
             kept.push(KeptStep { status: None, results, ..before.clone() });

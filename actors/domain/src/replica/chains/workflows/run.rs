@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::rollout::Rollout;
+use crate::codec::Since;
 use crate::execution::state::{CancelCause, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
@@ -54,6 +56,8 @@ pub(super) struct StepState {
     /// Its results by item, if a later step reads them. Empty once they are too long.
     pub(super) results: BTreeMap<u32, Sealed>,
     pub(super) result_bytes: u64,
+    #[serde(with = "Since::<20>")]
+    pub(super) rollout: Rollout,
 }
 
 /// What a run does next.
@@ -63,7 +67,7 @@ pub(super) enum Move {
     Stop(ExecutionId),
     /// Starts or skips a step whose needs have ended.
     Decide(usize),
-    /// Starts an item of a step's matrix.
+    /// Starts an item of a step's matrix, or skips a host.
     StartItem(usize, u32),
     /// Ends the run.
     Finish,
@@ -128,16 +132,40 @@ impl WorkflowRun {
             if !state.is_decided && (planned.needs.iter().all(has_ended) || is_early) {
                 return Some(Move::Decide(position));
             }
-            let parallel = planned.step.max_parallel.unwrap_or(u32::MAX).clamp(1, MATRIX_PARALLEL_MAX);
-            if self.has_items_to_start(state, planned) && state.open.len() < parallel as usize {
+            if self.has_items_to_start(state, planned) && self.has_room(state, planned) {
                 return Some(Move::StartItem(position, state.next_item));
             }
         }
         self.steps.iter().all(|step| step.status.is_some()).then_some(Move::Finish)
     }
 
+    /// The hosts of a stopped run remain to be skipped, so that each has an outcome.
     fn has_items_to_start(&self, state: &StepState, planned: &PlannedStep) -> bool {
-        state.matrix.is_some() && Some(state.next_item) < state.items && !self.stops(planned)
+        state.matrix.is_some()
+            && Some(state.next_item) < state.items
+            && (!self.stops(planned) || planned.each_host.is_some())
+    }
+
+    fn has_room(&self, state: &StepState, planned: &PlannedStep) -> bool {
+        let Some(hosts) = &planned.each_host else {
+            let parallel = planned.step.max_parallel.unwrap_or(u32::MAX).clamp(1, MATRIX_PARALLEL_MAX);
+            return state.open.len() < parallel as usize;
+        };
+        self.stops(planned)
+            || state.rollout.has_reached_limit(hosts)
+            || state.rollout.may_start(state.open.len())
+    }
+
+    /// Whether a step has reached its `stop_after_failures`.
+    pub(super) fn has_reached_failure_limit(&self, step: usize) -> bool {
+        let hosts = self.plan.steps.get(step).and_then(|planned| planned.each_host.as_ref());
+        hosts.is_some_and(|hosts| self.steps[step].rollout.has_reached_limit(hosts))
+    }
+
+    /// Cancels the open hosts of a step that `has_started` does not name.
+    pub(super) fn stop_waiting_hosts(&mut self, step: usize, has_started: impl Fn(&ExecutionId) -> bool) {
+        let waiting = self.steps.get(step).into_iter().flat_map(|state| &state.open);
+        self.to_stop.extend(waiting.filter(|id| !has_started(id)));
     }
 
     /// Whether the run's cancellation applies to a step. Nothing runs for a deleted task, and nobody is asked to
@@ -166,6 +194,11 @@ impl WorkflowRun {
         state.items = Some(matrix.items());
         state.matrix = Some(matrix.clone());
         state.continue_from(0);
+        if self.plan.steps[step].each_host.is_some() {
+            let kept = u32::try_from(state.kept_items.len()).unwrap_or(u32::MAX);
+            state.rollout = Rollout::default();
+            state.rollout.total = matrix.items().saturating_sub(kept);
+        }
     }
 
     pub(super) fn began(&mut self, step: usize, item: Option<u32>, execution: ExecutionId) {
@@ -173,6 +206,18 @@ impl WorkflowRun {
         state.is_decided = true;
         state.open.insert(execution);
         item.into_iter().for_each(|item| state.continue_from(item + 1));
+        if let Some(hosts) = self.plan.steps[step].each_host.as_ref().filter(|_| item.is_some()) {
+            state.rollout.host_began(hosts);
+        }
+    }
+
+    /// Handles a host that never got an execution.
+    pub(super) fn host_skipped(&mut self, step: usize, item: u32, is_cancelled: bool) {
+        let Some(state) = self.steps.get_mut(step) else { return };
+        state.continue_from(item + 1);
+        if is_cancelled {
+            state.unsuccessful.get_or_insert(Status::Cancelled);
+        }
     }
 
     pub(super) fn ended(
@@ -190,6 +235,7 @@ impl WorkflowRun {
         if let Some(result) = result.filter(|_| planned.is_read) {
             state.add_result(item.unwrap_or(0), result);
         }
+        state.rollout.failures += u32::from(status.is_failure() && planned.each_host.is_some());
         match item {
             None => state.status = Some(status),
             Some(_) if status.is_failure() && !planted::has(Bug::ForgottenItemFailure) => {
@@ -223,6 +269,7 @@ impl WorkflowRun {
             let Some(state) = self.steps.get_mut(usize::from(step.step)) else { continue };
             state.is_decided = step.status.is_some();
             state.status = step.status;
+            state.rollout.kept_hosts.clone_from(&step.hosts);
             state.items = step.items.filter(|_| state.is_decided);
             if !planted::has(Bug::RepeatedItem) {
                 state.kept_items = step.succeeded.iter().copied().collect();

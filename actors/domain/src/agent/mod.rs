@@ -1,0 +1,115 @@
+//! Agents: hosts outside the Raft group that run attempts under a supervisor.
+//!
+//! A node can be a host too. It is then an agent of the cluster's own tenant, named `node-ID`, and serves every
+//! tenant.
+
+mod hosts;
+mod messages;
+pub mod protocol;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+pub use hosts::{BatchSize, HostRequirement, HostSelector, Hosts, IfOffline, RunOn, image_matches};
+pub use messages::{AgentEnd, AgentEvent, AgentRejection, AgentRequest, AttemptUpdate};
+
+use crate::command::WorkerCapabilities;
+use crate::identifier::{ExecutionId, NodeId, TenantId};
+use crate::record::Hash;
+use crate::timestamp::{Span, Timestamp};
+
+/// The format version that introduced agents.
+pub const FORMAT: u8 = 20;
+/// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
+pub const LOST_AFTER: Span = Span::minutes(10);
+
+/// Labels by name.
+pub type Labels = BTreeMap<Arc<str>, Arc<str>>;
+
+/// Identifies an agent: its tenant, which is the cluster's for a node, and its name.
+pub type AgentId = (TenantId, Arc<str>);
+
+/// The host name of a node.
+#[must_use]
+pub fn node_host(node: NodeId) -> Arc<str> {
+    format!("node-{node}").into()
+}
+
+/// Whether a name is reserved for a node.
+#[must_use]
+pub fn is_node_host(name: &str) -> bool {
+    name.strip_prefix("node-")
+        .is_some_and(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The agent that a tenant means by a host name.
+#[must_use]
+pub fn agent_id(tenant: TenantId, name: &Arc<str>) -> AgentId {
+    (if is_node_host(name) { TenantId::CLUSTER } else { tenant }, name.clone())
+}
+
+/// A registered agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Agent {
+    /// The digest of its key; `None` for a node, and once it is revoked.
+    pub key: Option<Hash>,
+    /// Its labels. They come from its join token or an administrator, never from the agent.
+    pub labels: Arc<Labels>,
+    /// What it reports about itself.
+    pub report: AgentReport,
+    /// When it joined.
+    pub joined_at: Timestamp,
+    /// Whether the leader receives its heartbeats.
+    pub is_online: bool,
+    /// When it last went online or offline.
+    pub changed_at: Timestamp,
+    /// Whether it only finishes its current attempts.
+    pub is_drained: bool,
+    /// Whether it was revoked. It is forgotten once it holds no attempt.
+    pub is_revoked: bool,
+    /// Its attempts.
+    pub held: BTreeMap<ExecutionId, HeldAttempt>,
+}
+
+impl Agent {
+    /// The number of free slots.
+    #[must_use]
+    pub fn free(&self) -> u32 {
+        self.report.slots.saturating_sub(u32::try_from(self.held.len()).unwrap_or(u32::MAX))
+    }
+}
+
+/// What an agent reports about itself. None of it makes a selector match.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentReport {
+    /// Maximum concurrent attempts; 0 while the agent is stopped.
+    pub slots: u32,
+    /// What its configuration allows.
+    pub offers: WorkerCapabilities,
+    /// Facts for display, such as its version and operating system.
+    pub facts: Labels,
+}
+
+/// The state of an attempt that an agent holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldAttempt {
+    /// The node that receives its output.
+    pub stored_on: Option<NodeId>,
+    /// Whether it is bound to its host and has been out of contact for its `lost_after`.
+    pub is_unreachable: bool,
+}
+
+/// A join token, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinToken {
+    /// The digest of its secret.
+    pub digest: Hash,
+    /// The labels of the agents that join with it.
+    pub labels: Arc<Labels>,
+    /// When it expires.
+    pub expires_at: Timestamp,
+    /// How many more agents may join with it.
+    pub uses: u32,
+}

@@ -1,0 +1,113 @@
+//! Commands on the attempts that agents hold: results, and the loss of contact.
+//!
+//! Invariant: silence never takes an attempt from the host that it is bound to, unless the attempt was cancelled or
+//! the agent revoked.
+
+use std::sync::Arc;
+
+use crate::agent::protocol::AttemptId;
+use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt};
+use crate::command::AttemptResult;
+use crate::event::RequeueCause;
+use crate::execution::decide as execution_rules;
+use crate::execution::state::Execution;
+use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
+use crate::planted::{self, Bug};
+use crate::replica::Replica;
+use crate::replica::apply::{ApplyContext, check_limit};
+use crate::response::{Accepted, Rejection};
+
+impl Replica {
+    /// Whether an attempt on an agent is kept however long its host is silent.
+    #[must_use]
+    pub fn outlasts_silence(&self, open: &Execution) -> bool {
+        let agent = open.agent().and_then(|id| self.agents.get(&id));
+        open.rules.is_bound()
+            && open.cancelling.is_none()
+            && agent.is_some_and(|agent| !agent.is_revoked)
+            && !planted::has(Bug::ReplacedBoundAttempt)
+    }
+
+    fn attempt_on_agent(&self, id: AttemptId) -> Option<(Arc<Execution>, AgentId, HeldAttempt)> {
+        let open =
+            self.executions.get(&id.0).filter(|open| open.grant().is_some_and(|it| it.token == id.1))?;
+        let agent = open.agent()?;
+        let held = *self.agents.get(&agent)?.held.get(&id.0)?;
+        Some((open.clone(), agent, held))
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn update_attempts(&mut self, updates: &[AttemptUpdate]) -> Result<Accepted, Rejection> {
+        check_limit("results in one report", updates.len(), RESULTS_PER_COMMAND_MAX)?;
+        for update in updates {
+            let (execution, token) = (update.execution, update.token);
+            let found = self.replica.attempt_on_agent((execution, token));
+            // Agents repeat an update until they learn that it was applied, so a stale one is routine.
+            let Some((open, agent, held)) = found.filter(|(_, agent, _)| *agent == update.agent) else {
+                continue;
+            };
+            if let Some(node) = update.stored_on.filter(|node| held.stored_on != Some(*node)) {
+                let stored =
+                    AgentEvent::OutputStored { task: open.task, execution, token, name: agent.1, node };
+                self.record_agent(open.tenant, stored);
+            }
+            match &update.end {
+                Some(AgentEnd::Finished(result)) => {
+                    self.record_contact((execution, token), true);
+                    let result =
+                        AttemptResult { execution, tenant: open.tenant, token, ..(**result).clone() };
+                    self.conclude(&open, execution_rules::report(&open, &result, self.at));
+                    self.continue_after(&open);
+                }
+                Some(AgentEnd::Lost) => self.take_from_agent(&open, token),
+                None => {}
+            }
+        }
+        Ok(Accepted::Done)
+    }
+
+    pub(super) fn set_contact(
+        &mut self,
+        silent: &[AttemptId],
+        reached: &[AttemptId],
+    ) -> Result<Accepted, Rejection> {
+        check_limit("attempts in one command", silent.len() + reached.len(), AGENT_CHANGES_PER_COMMAND_MAX)?;
+        for id in silent {
+            let Some((open, ..)) = self.replica.attempt_on_agent(*id) else { continue };
+            if self.replica.outlasts_silence(&open) {
+                self.record_contact(*id, false);
+            } else {
+                self.take_from_agent(&open, id.1);
+            }
+        }
+        reached.iter().for_each(|id| self.record_contact(*id, true));
+        Ok(Accepted::Done)
+    }
+
+    /// Revokes the attempts of all agents, whose supervisors may have reported to the original cluster since.
+    pub(in crate::replica) fn lose_attempts_of_agents(&mut self) {
+        let held = self.replica.executions.values().filter(|open| open.agent().is_some());
+        for open in held.cloned().collect::<Vec<_>>() {
+            self.take_from_agent(&open, open.grant().map_or(0, |grant| grant.token));
+        }
+    }
+
+    fn take_from_agent(&mut self, open: &Execution, token: u64) {
+        // Every `AttemptUnreachable` is followed by an `AttemptReachable`, which resolves its incident.
+        self.record_contact((open.id, token), true);
+        self.record(open.tenant, execution_rules::revoked(open, RequeueCause::WorkerLost { token }));
+        self.continue_after(open);
+    }
+
+    fn record_contact(&mut self, id: AttemptId, is_reachable: bool) {
+        let Some((open, (_, name), held)) = self.replica.attempt_on_agent(id) else { return };
+        if held.is_unreachable == is_reachable {
+            let (task, (execution, token)) = (open.task, id);
+            self.record_agent(
+                open.tenant,
+                AgentEvent::Contact { task, execution, token, name, is_reachable },
+            );
+        }
+    }
+}

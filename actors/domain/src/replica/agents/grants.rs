@@ -1,0 +1,161 @@
+//! Decides which hosts run executions, and ends those that must not wait for a host.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::agent::{Agent, AgentId, HostRequirement, HostSelector, IfOffline};
+use crate::codec::Since;
+use crate::event::{Event, GiveUpCause, SkipReason};
+use crate::execution::decide as execution_rules;
+use crate::execution::failure::FailureClass;
+use crate::execution::state::{CancelCause, Execution, Holder};
+use crate::identifier::TenantId;
+use crate::limits::GRANTS_PER_COMMAND_MAX;
+use crate::replica::Replica;
+use crate::replica::apply::ApplyContext;
+use crate::replica::chains::ended_without_worker;
+use crate::replica::placement::HostLane;
+
+/// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
+/// that it fails with the host's reason instead of waiting.
+fn serves(id: &AgentId, agent: &Agent, needs: &HostRequirement) -> bool {
+    agent.free() > 0
+        && needs.matches(&id.1, &agent.labels)
+        && (needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work))
+}
+
+impl Replica {
+    /// The hosts of a run on each match, available or not. A name without an agent is included, so that the run
+    /// accounts for it.
+    #[must_use]
+    pub fn hosts_matching(&self, tenant: TenantId, selector: &HostSelector) -> Vec<Arc<str>> {
+        let known = self.agents.of(tenant).chain(self.agents.of(TenantId::CLUSTER));
+        let mut names: BTreeSet<&Arc<str>> = selector.names.iter().collect();
+        for (name, agent) in known.filter(|(_, agent)| !agent.is_revoked) {
+            if selector.matches(name, &agent.labels) {
+                names.insert(name);
+            } else {
+                names.remove(name);
+            }
+        }
+        names.into_iter().cloned().collect()
+    }
+
+    /// Whether `if_offline: skip` applies to a new execution.
+    pub(in crate::replica) fn skips_for_host(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
+        needs.if_offline == IfOffline::Skip && self.queue.available_hosts(tenant, needs).next().is_none()
+    }
+
+    pub(in crate::replica) fn has_host_work(&self) -> bool {
+        self.queue.awake_host_lanes().any(|lane| self.gives_up(lane) || self.least_busy(lane).is_some())
+    }
+
+    fn least_busy<'a>(&'a self, lane: &'a HostLane) -> Option<(&'a AgentId, &'a Arc<Agent>)> {
+        let needs = lane.needs()?;
+        let hosts = self.queue.available_hosts(lane.tenant, needs);
+        let hosts = hosts.filter_map(|id| Some((id, self.agents.get(id)?)));
+        hosts.filter(|(id, agent)| serves(id, agent, needs)).min_by_key(|(_, agent)| agent.held.len())
+    }
+
+    fn gives_up(&self, lane: &HostLane) -> bool {
+        lane.needs().is_some_and(|needs| {
+            needs.if_offline != IfOffline::Wait
+                && self.queue.available_hosts(lane.tenant, needs).next().is_none()
+        })
+    }
+
+    /// The next execution of an awake lane's host, and the host that gets it; no host if it gives up.
+    fn next_for_host(&self, lane: &HostLane) -> Option<(Arc<Execution>, Option<Arc<str>>)> {
+        let head = |lane: &HostLane| self.executions.get(&self.queue.head_of(lane)?.1).cloned();
+        if self.gives_up(lane) {
+            return Some((head(lane)?, None));
+        }
+        let (id, agent) = self.least_busy(lane)?;
+        let first = self.queue.first_lane_of(id, |needs| serves(id, agent, needs))?;
+        let (_, name) = if first == lane { id } else { self.least_busy(first)?.0 };
+        Some((head(first)?, Some(name.clone())))
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Grants as many attempts to hosts as possible, up to the per-command limit.
+    pub(in crate::replica) fn grant_to_hosts(&mut self) {
+        let mut left = GRANTS_PER_COMMAND_MAX;
+        while left > 0 {
+            let Some(lane) = self.replica.queue.awake_host_lanes().next().cloned() else { return };
+            let Some((open, host)) = self.replica.next_for_host(&lane) else {
+                self.replica.queue.rest_host_lane(&lane);
+                continue;
+            };
+            left -= 1;
+            if self.cancel_if_owner_disabled(open.id) {
+                continue;
+            }
+            if self.replica.is_past_failure_limit(&open) {
+                let cause = CancelCause::FailureLimit { since: Since };
+                self.record(open.tenant, execution_rules::stopped(&open, cause, None));
+                continue;
+            }
+            let Some(name) = host else {
+                self.record(open.tenant, self.without_host(&open));
+                self.continue_after(&open);
+                continue;
+            };
+            let (attempt, holder) = (open.attempts.saturating_add(1), Holder::Agent { name, since: Since });
+            self.record(
+                open.tenant,
+                Event::TaskStarted { task: open.task, execution: open.id, attempt, holder },
+            );
+        }
+    }
+
+    fn without_host(&self, open: &Execution) -> Event {
+        let needs = open.rules.requirement.host();
+        if needs.is_some_and(|needs| needs.if_offline == IfOffline::Skip) {
+            return execution_rules::stopped(open, CancelCause::HostUnavailable { since: Since }, None);
+        }
+        let error = match needs.and_then(HostRequirement::bound_to) {
+            Some(name) => format!("the host `{name}` is offline, drained or unknown"),
+            None => "no matching host is online".to_owned(),
+        };
+        let ended = ended_without_worker(self.at, self.at, Some((FailureClass::NotAllowed, error)));
+        let cause = GiveUpCause::HostUnavailable { since: Since };
+        Event::TaskFailed { task: open.task, execution: open.id, ended, result: None, cause }
+    }
+
+    /// Turns a new execution into a skip if it has no host and must not wait for one.
+    pub(in crate::replica) fn skip_without_host(
+        &self,
+        tenant: TenantId,
+        needs: &HostRequirement,
+        event: Event,
+    ) -> Event {
+        match event {
+            Event::TaskScheduled {
+                slot,
+                task,
+                execution,
+                occurrence,
+                scheduled_at,
+                task_version,
+                next,
+                binding,
+                ..
+            } if self.replica.skips_for_host(tenant, needs) => {
+                let reason = SkipReason::HostUnavailable { since: Since };
+                Event::TaskSkipped {
+                    slot,
+                    task,
+                    execution,
+                    occurrence,
+                    scheduled_at,
+                    task_version,
+                    next,
+                    reason,
+                    binding,
+                }
+            }
+            other => other,
+        }
+    }
+}

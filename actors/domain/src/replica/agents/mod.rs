@@ -1,0 +1,197 @@
+//! Agents and join tokens, and how records change them.
+//!
+//! Invariant: an agent's `held` lists exactly the running attempts that were granted to it.
+//!
+//! Does not contain: heartbeats. The leader keeps them in memory and proposes only changes of condition.
+
+mod attempts;
+mod grants;
+mod registry;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::Replica;
+use crate::agent::{Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, agent_id, node_host};
+use crate::execution::state::Execution;
+use crate::identifier::{ExecutionId, TenantId};
+use crate::record::Record;
+use crate::timestamp::Timestamp;
+
+/// The agents and join tokens of all tenants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Agents {
+    all: BTreeMap<AgentId, Arc<Agent>>,
+    tokens: BTreeMap<(TenantId, Arc<str>), JoinToken>,
+}
+
+impl Agents {
+    /// One agent.
+    #[must_use]
+    pub fn get(&self, id: &AgentId) -> Option<&Arc<Agent>> {
+        self.all.get(id)
+    }
+
+    /// Every agent.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&AgentId, &Arc<Agent>)> {
+        self.all.iter()
+    }
+
+    /// A tenant's agents by name. Those of [`TenantId::CLUSTER`] are the nodes.
+    pub fn of(&self, tenant: TenantId) -> impl Iterator<Item = (&Arc<str>, &Arc<Agent>)> {
+        of_tenant(&self.all, tenant)
+    }
+
+    /// A join token, which may have expired.
+    #[must_use]
+    pub fn token(&self, tenant: TenantId, id: &Arc<str>) -> Option<&JoinToken> {
+        self.tokens.get(&(tenant, id.clone()))
+    }
+
+    /// A tenant's join tokens by identifier, including some that have expired.
+    pub fn tokens_of(&self, tenant: TenantId) -> impl Iterator<Item = (&Arc<str>, &JoinToken)> {
+        of_tenant(&self.tokens, tenant)
+    }
+
+    pub(super) fn forget(&mut self, tenant: TenantId) {
+        self.all.retain(|(owner, _), _| *owner != tenant);
+        self.tokens.retain(|(owner, _), _| *owner != tenant);
+    }
+
+    fn get_mut(&mut self, id: &AgentId) -> Option<&mut Agent> {
+        self.all.get_mut(id).map(Arc::make_mut)
+    }
+
+    fn use_token(&mut self, key: &(TenantId, Arc<str>)) {
+        let Some(token) = self.tokens.get_mut(key) else { return };
+        token.uses = token.uses.saturating_sub(1);
+        if token.uses == 0 {
+            self.tokens.remove(key);
+        }
+    }
+}
+
+fn of_tenant<T>(map: &BTreeMap<AgentId, T>, tenant: TenantId) -> impl Iterator<Item = (&Arc<str>, &T)> {
+    let entries = map.range((tenant, Arc::default())..).take_while(move |((owner, _), _)| *owner == tenant);
+    entries.map(|((_, name), value)| (name, value))
+}
+
+impl Replica {
+    /// The agents and join tokens.
+    #[must_use]
+    pub fn agents(&self) -> &Agents {
+        &self.agents
+    }
+
+    /// The running attempts of an agent.
+    pub fn attempts_of(&self, id: &AgentId) -> impl Iterator<Item = &Arc<Execution>> {
+        let held = self.agents.get(id).into_iter().flat_map(|agent| agent.held.keys());
+        held.filter_map(|execution| self.executions.get(execution))
+    }
+
+    pub(super) fn evolve_agents(&mut self, record: &Record, event: &AgentEvent) {
+        let (tenant, at) = (record.header.tenant, record.header.at);
+        let id = |name: &Arc<str>| agent_id(tenant, name);
+        match event {
+            AgentEvent::TokenCreated { id, token } => {
+                self.agents.tokens.retain(|(owner, _), token| *owner != tenant || token.expires_at > at);
+                self.agents.tokens.insert((tenant, id.clone()), token.clone());
+            }
+            AgentEvent::TokenRevoked { id } => drop(self.agents.tokens.remove(&(tenant, id.clone()))),
+            AgentEvent::Joined { name, token, key, labels, report } => {
+                token.iter().for_each(|token| self.agents.use_token(&(tenant, token.clone())));
+                let agent = Agent {
+                    key: *key,
+                    labels: labels.clone(),
+                    report: report.clone(),
+                    joined_at: at,
+                    is_online: true,
+                    changed_at: at,
+                    is_drained: false,
+                    is_revoked: false,
+                    held: BTreeMap::new(),
+                };
+                self.agents.all.insert(id(name), Arc::new(agent));
+                self.update_host(&id(name));
+            }
+            AgentEvent::Reported { name, report } => {
+                self.change_agent(&id(name), |agent| agent.report = report.clone());
+            }
+            AgentEvent::Labelled { name, labels } => {
+                self.change_agent(&id(name), |agent| agent.labels = labels.clone());
+            }
+            AgentEvent::Drained { name, drained } => {
+                self.change_agent(&id(name), |agent| agent.is_drained = *drained);
+            }
+            AgentEvent::Revoked { name } => self.change_agent(&id(name), |agent| {
+                agent.is_revoked = true;
+                agent.key = None;
+            }),
+            AgentEvent::Connection { name, is_online } => self.set_online(&id(name), *is_online, at),
+            AgentEvent::OutputStored { execution, name, node, .. } => {
+                self.change_held(&id(name), *execution, |held| held.stored_on = Some(*node));
+            }
+            AgentEvent::Contact { execution, name, is_reachable, .. } => {
+                self.change_held(&id(name), *execution, |held| held.is_unreachable = !is_reachable);
+            }
+        }
+    }
+
+    fn set_online(&mut self, id: &AgentId, is_online: bool, at: Timestamp) {
+        self.change_agent(id, |agent| {
+            agent.is_online = is_online;
+            agent.changed_at = at;
+        });
+    }
+
+    fn change_agent(&mut self, id: &AgentId, change: impl FnOnce(&mut Agent)) {
+        if let Some(agent) = self.agents.get_mut(id) {
+            change(agent);
+        }
+        self.update_host(id);
+    }
+
+    fn change_held(&mut self, id: &AgentId, execution: ExecutionId, change: impl FnOnce(&mut HeldAttempt)) {
+        if let Some(held) = self.agents.get_mut(id).and_then(|agent| agent.held.get_mut(&execution)) {
+            change(held);
+        }
+    }
+
+    /// Passes an agent's condition on to the queue, and forgets a revoked agent that holds nothing.
+    pub(super) fn update_host(&mut self, id: &AgentId) {
+        if self.agents.get(id).is_some_and(|agent| agent.is_revoked && agent.held.is_empty()) {
+            self.agents.all.remove(id);
+        }
+        let is_drained_node = self.drained.iter().any(|node| node_host(*node) == id.1);
+        let available = self
+            .agents
+            .get(id)
+            .filter(|agent| agent.is_online && !agent.is_drained && !agent.is_revoked && !is_drained_node);
+        self.queue.set_host(id, available.map(|agent| agent.labels.clone()));
+    }
+
+    /// Passes the condition of every agent on to a queue that was restored from a snapshot.
+    pub(super) fn with_hosts(mut self) -> Self {
+        let all: Vec<AgentId> = self.agents.all.keys().cloned().collect();
+        all.iter().for_each(|id| self.update_host(id));
+        self
+    }
+
+    pub(super) fn hold_on_agent(&mut self, id: &AgentId, execution: ExecutionId) {
+        if let Some(agent) = self.agents.get_mut(id) {
+            agent.held.insert(execution, HeldAttempt::default());
+        }
+    }
+
+    pub(super) fn release_from_agent(&mut self, id: &AgentId, execution: ExecutionId) {
+        let Some(agent) = self.agents.get_mut(id) else { return };
+        agent.held.remove(&execution);
+        if agent.is_revoked {
+            self.update_host(id);
+        } else {
+            self.queue.wake_host(id);
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The agent's loop: it exchanges heartbeats for attempts, and passes both between the cluster and supervisors.
+//!
+//! Invariants: an attempt starts at most once, because it is journaled first and forgotten only when the cluster
+//! no longer lists it. A deadline counts from when an acknowledged heartbeat was sent, so it passes here before it
+//! passes on the leader. Attempts of one execution never run on a host at the same time.
+//!
+//! Does not contain: HTTP, processes or files, which are behind [`Cluster`] and [`Supervisors`].
+
+mod ports;
+mod session;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_domain::agent::AgentReport;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use self::ports::{Cluster, LocalAttempt, Supervisors, SyncError};
+use self::session::Session;
+use crate::ports::Entropy;
+
+/// The delay after the first failed request. It doubles up to the maximum.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
+/// How long new output waits for more, so that a talkative job does not cause a request for each line.
+const OUTPUT_DELAY: Duration = Duration::from_millis(200);
+/// How long a stopping agent tries to tell the cluster.
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Dependencies of an agent.
+#[derive(Clone)]
+pub struct AgentDependencies {
+    /// The cluster.
+    pub cluster: Arc<dyn Cluster>,
+    /// The host's attempts.
+    pub supervisors: Arc<dyn Supervisors>,
+    /// Spreads the retries of many agents.
+    pub entropy: Arc<dyn Entropy>,
+    /// What the agent reports about itself. A change is sent with the next heartbeat.
+    pub report: watch::Receiver<AgentReport>,
+}
+
+impl std::fmt::Debug for AgentDependencies {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("AgentDependencies")
+    }
+}
+
+/// Runs an agent until `stop` fires. Its attempts keep running, and the next start reattaches to them.
+///
+/// # Errors
+/// The cluster's reason for rejecting the agent's key.
+pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Result<(), String> {
+    let mut session = Session::new(dependencies.supervisors.clone());
+    if let Some(rejected) = stop.run_until_cancelled(serve(&dependencies, &mut session)).await {
+        return Err(rejected);
+    }
+    // Without slots, the agent gets no work that another host could start at once.
+    let report = AgentReport { slots: 0, ..dependencies.report.borrow().clone() };
+    let mut request = session.request(report);
+    request.wait = escapement_domain::timestamp::Span::ZERO;
+    if !matches!(tokio::time::timeout(FAREWELL_TIMEOUT, dependencies.cluster.sync(request)).await, Ok(Ok(_)))
+    {
+        tracing::debug!("the cluster was not told that the agent stops");
+    }
+    Ok(())
+}
+
+/// Returns only if the cluster rejects the agent.
+async fn serve(dependencies: &AgentDependencies, session: &mut Session) -> String {
+    let supervisors = &dependencies.supervisors;
+    let mut delay = None;
+    loop {
+        let report = dependencies.report.borrow().clone();
+        let request = session.request(report);
+        let (sent, timeout) = (supervisors.now(), session.timeout_of(&request));
+        let is_held = request.wait.0 > 0;
+        let response = tokio::select! {
+            biased;
+            response = tokio::time::timeout(timeout, dependencies.cluster.sync(request)) => response,
+            () = news(session, supervisors), if is_held => continue,
+        };
+        let error = match response {
+            Ok(Ok(response)) => {
+                if delay.take().is_some() {
+                    tracing::info!(node = %response.node, "connected to the cluster again");
+                }
+                if !session.apply(response, sent) {
+                    tokio::time::sleep(RETRY_DELAY_MAX / 3).await;
+                }
+                continue;
+            }
+            Ok(Err(SyncError::Rejected(reason))) => return reason,
+            Ok(Err(SyncError::Unavailable(error))) => error,
+            Err(_) => format!("no response within {timeout:?}"),
+        };
+        if delay.is_none() {
+            tracing::warn!(error, "cannot reach the cluster; running attempts continue");
+        }
+        session.lost_contact();
+        let longest = RETRY_DELAY_MAX.min(session.heartbeat_interval());
+        let next = delay.map_or(RETRY_DELAY_MIN, |delay: Duration| delay * 2).min(longest);
+        delay = Some(next);
+        let per_mille = u32::try_from(dependencies.entropy.bits() % 500).unwrap_or(0) + 500;
+        tokio::time::sleep(next * per_mille / 1_000).await;
+    }
+}
+
+/// Resolves when there is something to report: an end at once, and output after a short delay.
+async fn news(session: &Session, supervisors: &Arc<dyn Supervisors>) {
+    while !session.has_news() {
+        supervisors.changed().await;
+    }
+    let ended = async {
+        while !session.has_ended_attempt() {
+            supervisors.changed().await;
+        }
+    };
+    // Either way there is news.
+    let _ = tokio::time::timeout(OUTPUT_DELAY, ended).await;
+}

@@ -1,0 +1,72 @@
+//! The two sides of an agent: the cluster, and the supervisors of its attempts.
+
+use std::io;
+use std::time::Duration;
+
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::{
+    AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
+};
+use futures::future::BoxFuture;
+
+/// The cluster, through whichever node responds.
+pub trait Cluster: Send + Sync + 'static {
+    /// Sends one request to one node. After an error, the next call tries another node.
+    ///
+    /// # Errors
+    /// [`SyncError`], which says whether to try again.
+    fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>>;
+}
+
+/// Why a request got no response.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SyncError {
+    /// The node or the leader cannot be reached. Try again.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The cluster does not know the agent's key, for example because it was revoked. Do not try again.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+/// The journal of a host's attempts, and their supervisors. Both outlive the agent.
+///
+/// A deadline is a time on the clock of [`Supervisors::now`]. A supervisor kills its attempt at the deadline, and
+/// the attempt then ends as lost.
+pub trait Supervisors: Send + Sync + 'static {
+    /// The time since the host booted, including suspend.
+    fn now(&self) -> Duration;
+    /// Every attempt in the journal. One whose supervisor is gone without a result has ended as lost.
+    fn attempts(&self) -> Vec<LocalAttempt>;
+    /// Journals an attempt durably, and then starts it. An attempt that cannot be started ends as failed.
+    ///
+    /// # Errors
+    /// The journal cannot be written. Nothing was started.
+    fn start(&self, id: AttemptId, order: EncodedOrder, deadline: Option<Duration>) -> io::Result<()>;
+    /// Moves an attempt's deadline.
+    fn extend(&self, id: AttemptId, deadline: Duration);
+    /// Stops an attempt gracefully; it ends as cancelled.
+    fn cancel(&self, id: AttemptId);
+    /// Kills an attempt at once; it ends as lost.
+    fn kill(&self, id: AttemptId);
+    /// Removes an ended attempt from the journal.
+    fn forget(&self, id: AttemptId);
+    /// Reads output and artifacts from a position: about `bytes_max`, but at least one chunk if there is one.
+    ///
+    /// # Errors
+    /// The spool cannot be read.
+    fn read(&self, id: AttemptId, from: Position, bytes_max: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)>;
+    /// Resolves when [`Supervisors::attempts`] may have changed since it was last called. Cancel-safe.
+    fn changed(&self) -> BoxFuture<'static, ()>;
+}
+
+/// An attempt in the journal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalAttempt {
+    /// The attempt.
+    pub id: AttemptId,
+    /// How much it has spooled. Artifacts count only once it has ended, when this is final.
+    pub spooled: Position,
+    /// How it ended. It is set only when nothing of the attempt runs any more.
+    pub end: Option<AgentEnd>,
+}

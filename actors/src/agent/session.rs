@@ -1,0 +1,175 @@
+//! Builds an agent's requests from its journal, and applies the responses to its supervisors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_domain::agent::protocol::{
+    Assignment, AttemptId, AttemptReport, Position, SyncRequest, SyncResponse, UPLOAD_BYTES_MAX, WAIT_MAX,
+};
+use escapement_domain::agent::{AgentEnd, AgentReport};
+use escapement_domain::planted::{self, Bug};
+use escapement_domain::timestamp::Span;
+
+use super::ports::{LocalAttempt, Supervisors};
+
+/// How much longer than its `wait` a response may take.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a request that uploads nothing, however short `lost_after` is.
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Ends in one request. Each may have a long result.
+const ENDS_PER_REQUEST_MAX: usize = 8;
+
+/// What the last response said about an attempt.
+#[derive(Clone, Copy, Debug)]
+struct Known {
+    stored: Position,
+    lost_after: Span,
+}
+
+/// An agent's memory between requests. Losing it costs one request.
+pub(super) struct Session {
+    supervisors: Arc<dyn Supervisors>,
+    known: BTreeMap<AttemptId, Known>,
+    stopping: BTreeSet<AttemptId>,
+    /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
+    unreadable: BTreeMap<AttemptId, Position>,
+    /// Whether the next request must be answered at once.
+    is_urgent: bool,
+}
+
+impl Session {
+    pub(super) fn new(supervisors: Arc<dyn Supervisors>) -> Self {
+        let (known, stopping, unreadable) = Default::default();
+        Self { supervisors, known, stopping, unreadable, is_urgent: true }
+    }
+
+    pub(super) fn lost_contact(&mut self) {
+        self.is_urgent = true;
+    }
+
+    /// The longest time between heartbeats. A heartbeat is acknowledged only when its request returns, so a deadline
+    /// must last for two intervals and leave time for retries.
+    pub(super) fn heartbeat_interval(&self) -> Duration {
+        let intervals = self.known.values().map(|known| Span(known.lost_after.0 / 8));
+        intervals.fold(WAIT_MAX, Span::min).into()
+    }
+
+    pub(super) fn timeout_of(&self, request: &SyncRequest) -> Duration {
+        let uploads = request.attempts.iter().any(|it| !it.output.is_empty() || !it.artifacts.is_empty());
+        let timeout = if uploads { RESPONSE_TIMEOUT } else { self.heartbeat_interval() };
+        Duration::from(request.wait) + timeout.clamp(RESPONSE_TIMEOUT_MIN, RESPONSE_TIMEOUT)
+    }
+
+    pub(super) fn has_ended_attempt(&self) -> bool {
+        self.supervisors.attempts().iter().any(|local| local.end.is_some())
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.supervisors.attempts().iter().any(|local| local.end.is_some() || self.has_upload(local))
+    }
+
+    fn has_upload(&self, local: &LocalAttempt) -> bool {
+        !self.unreadable.contains_key(&local.id)
+            && self.known.get(&local.id).is_some_and(|Known { stored, .. }| {
+                stored.chunks < local.spooled.chunks || stored.artifact_bytes < local.spooled.artifact_bytes
+            })
+    }
+
+    pub(super) fn request(&mut self, report: AgentReport) -> SyncRequest {
+        let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
+        let mut is_urgent = self.is_urgent;
+        let mut attempts = Vec::new();
+        for local in self.supervisors.attempts() {
+            let id = local.id;
+            let from = self.known.get(&id).map(|known| known.stored).unwrap_or_default();
+            is_urgent |= local.end.is_some() || self.has_upload(&local);
+            let (mut output, mut artifacts) = (Vec::new(), Vec::new());
+            // After a failure the next node may have nothing, and a short request restores contact sooner.
+            if room > 0 && !self.is_urgent && self.has_upload(&local) {
+                match self.supervisors.read(id, from, room) {
+                    Ok(read) => (output, artifacts) = read,
+                    Err(error) => {
+                        tracing::error!(execution = %id.0, %error, "cannot read the output of an attempt");
+                        self.unreadable.insert(id, from);
+                    }
+                }
+                if planted::has(Bug::SkippedChunk) && from.chunks > 0 && output.len() > 1 {
+                    output[0] = output[1].clone();
+                }
+                let text: usize = output.iter().map(|chunk| chunk.text.len() + size_of::<u128>()).sum();
+                room = room.saturating_sub(text + artifacts.len());
+            }
+            let end = local.end.filter(|_| ends < ENDS_PER_REQUEST_MAX).map(|end| match end {
+                AgentEnd::Finished(mut result) if self.unreadable.contains_key(&id) => {
+                    result.artifacts.clear();
+                    (AgentEnd::Finished(result), Position { artifact_bytes: 0, ..from })
+                }
+                end => (end, if self.unreadable.contains_key(&id) { from } else { local.spooled }),
+            });
+            ends += usize::from(end.is_some());
+            let is_stopping = self.stopping.contains(&id);
+            attempts.push(AttemptReport { id, is_stopping, from, output, artifacts, end });
+        }
+        let interval = u64::try_from(self.heartbeat_interval().as_millis()).unwrap_or(u64::MAX);
+        SyncRequest { report, attempts, wait: if is_urgent { Span::ZERO } else { Span(interval) } }
+    }
+
+    /// Applies the response to a request that was sent at `sent`. Returns `false` if an attempt could not be started
+    /// yet, so that the node would respond again at once.
+    pub(super) fn apply(&mut self, response: SyncResponse, sent: Duration) -> bool {
+        self.is_urgent = false;
+        let known = |it: &Assignment| (it.id, Known { stored: it.stored, lost_after: it.lost_after });
+        self.known = response.attempts.iter().map(known).collect();
+        let mut journal = BTreeSet::new();
+        for local in self.supervisors.attempts() {
+            let is_held = self.known.contains_key(&local.id);
+            if !is_held && local.end.is_some() {
+                self.supervisors.forget(local.id);
+                continue;
+            }
+            if !is_held {
+                self.supervisors.kill(local.id);
+                self.stopping.insert(local.id);
+            }
+            journal.insert(local.id);
+        }
+        self.stopping.retain(|id| journal.contains(id));
+        self.unreadable.retain(|id, _| journal.contains(id));
+        let mut is_complete = true;
+        for assignment in response.attempts {
+            is_complete &= self.follow(assignment, sent, &journal);
+        }
+        is_complete
+    }
+
+    fn follow(&mut self, assignment: Assignment, sent: Duration, journal: &BTreeSet<AttemptId>) -> bool {
+        let Assignment { id, is_bound, is_cancelled, order, .. } = assignment;
+        let lost_after = Duration::from(assignment.lost_after);
+        let deadline = sent + lost_after * if planted::has(Bug::LateKill) { 10 } else { 1 };
+        if journal.contains(&id) {
+            if !is_bound {
+                self.supervisors.extend(id, deadline);
+            }
+        } else {
+            // An earlier attempt of the execution is still being killed.
+            if journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some() {
+                return false;
+            }
+            let Some(order) = order else { return true };
+            // The request was held for long, so the attempt would start with little time left.
+            if !is_bound && self.supervisors.now() + lost_after / 2 > deadline {
+                self.is_urgent = true;
+                return true;
+            }
+            if let Err(error) = self.supervisors.start(id, order, (!is_bound).then_some(deadline)) {
+                tracing::error!(execution = %id.0, %error, "cannot write an attempt to the journal");
+                return false;
+            }
+        }
+        if is_cancelled && self.stopping.insert(id) {
+            self.supervisors.cancel(id);
+        }
+        true
+    }
+}
