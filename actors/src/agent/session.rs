@@ -8,8 +8,10 @@ use escapement_domain::agent::protocol::{
     Assignment, AttemptId, AttemptReport, Position, SyncRequest, SyncResponse, UPLOAD_BYTES_MAX, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
+use escapement_domain::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::identifier::TenantId;
 use escapement_domain::planted::{self, Bug};
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::ports::{LocalAttempt, Supervisors};
 
@@ -32,6 +34,8 @@ pub(super) struct Session {
     supervisors: Arc<dyn Supervisors>,
     known: BTreeMap<AttemptId, Known>,
     stopping: BTreeSet<AttemptId>,
+    /// Attempts that were cancelled before they started. They are never journaled.
+    declined: BTreeSet<AttemptId>,
     /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
     unreadable: BTreeMap<AttemptId, Position>,
     /// Whether the next request must be answered at once.
@@ -40,8 +44,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(supervisors: Arc<dyn Supervisors>) -> Self {
-        let (known, stopping, unreadable) = Default::default();
-        Self { supervisors, known, stopping, unreadable, is_urgent: true }
+        let (known, stopping, declined, unreadable) = Default::default();
+        Self { supervisors, known, stopping, declined, unreadable, is_urgent: true }
     }
 
     pub(super) fn lost_contact(&mut self) {
@@ -78,8 +82,8 @@ impl Session {
 
     pub(super) fn request(&mut self, report: AgentReport) -> SyncRequest {
         let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
-        let mut is_urgent = self.is_urgent;
-        let mut attempts = Vec::new();
+        let mut is_urgent = self.is_urgent || !self.declined.is_empty();
+        let mut attempts: Vec<AttemptReport> = self.declined.iter().map(|id| not_started(*id)).collect();
         for local in self.supervisors.attempts() {
             let id = local.id;
             let from = self.known.get(&id).map(|known| known.stored).unwrap_or_default();
@@ -121,6 +125,7 @@ impl Session {
         self.is_urgent = false;
         let known = |it: &Assignment| (it.id, Known { stored: it.stored, lost_after: it.lost_after });
         self.known = response.attempts.iter().map(known).collect();
+        self.declined.clear();
         let mut journal = BTreeSet::new();
         for local in self.supervisors.attempts() {
             let is_held = self.known.contains_key(&local.id);
@@ -151,6 +156,9 @@ impl Session {
             if !is_bound {
                 self.supervisors.extend(id, deadline);
             }
+        } else if is_cancelled {
+            self.declined.insert(id);
+            return true;
         } else {
             // An earlier attempt of the execution is still being killed.
             if journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some() {
@@ -171,5 +179,28 @@ impl Session {
             self.supervisors.cancel(id);
         }
         true
+    }
+}
+
+fn not_started(id: AttemptId) -> AttemptReport {
+    // The cluster supplies the tenant, and records no times for this outcome.
+    let result = AttemptResult {
+        execution: id.0,
+        tenant: TenantId::CLUSTER,
+        token: id.1,
+        started_at: Timestamp(0),
+        finished_at: Timestamp(0),
+        outcome: AttemptOutcome::NotStarted,
+        usage: None,
+        artifacts: Vec::new(),
+    };
+    let (from, end) = (Position::default(), AgentEnd::Finished(Box::new(result)));
+    AttemptReport {
+        id,
+        is_stopping: true,
+        from,
+        output: Vec::new(),
+        artifacts: Vec::new(),
+        end: Some((end, from)),
     }
 }

@@ -319,6 +319,8 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::Missed
         | SkipReason::Unsuccessful { .. }
         | SkipReason::OwnerDisabled { .. }
+        | SkipReason::HostUnavailable { .. }
+        | SkipReason::FailureLimit { .. }
         | SkipReason::QuotaReached { .. } => matches!(occurrence, Occurrence::Manual(_)),
     }
 }

@@ -1,5 +1,6 @@
 //! The rules of the replicated state, one claim per test.
 
+mod agents;
 mod alerts;
 mod attendance;
 mod backfills;
