@@ -354,6 +354,7 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     sheet.line("run", &execution.run_id);
     sheet.line("step", or_empty(&execution.step));
     sheet.line("matrix", raw_text(execution.matrix.as_deref()));
+    sheet.line("host", or_empty(&execution.host));
     sheet.line("parameters", raw_text(execution.parameters.as_deref()));
     if execution.is_workflow {
         sheet.line("steps", format!("see `escapement run show {}`", execution.id));
@@ -412,7 +413,7 @@ fn attempts(attempts: &[Attempt], zone: Zone) -> String {
             attempt.worker.clone(),
             short_time(&attempt.started_at, zone),
             short_time(&attempt.finished_at, zone),
-            or_dash(&attempt.outcome),
+            if attempt.is_unreachable { "unreachable".into() } else { or_dash(&attempt.outcome) },
             or_dash(&attempt.cpu_seconds.map(Value::from)),
             or_dash(&attempt.peak_memory_bytes.map(|bytes| bytes.div_ceil(1 << 20))),
             shortened(&or_empty(&attempt.error)),

@@ -6,7 +6,8 @@
 use escapement_audit::Archive;
 use escapement_audit::fires::{Fire, FiresOptions, Range, Totals, archived_fires};
 use escapement_domain::identifier::TaskId;
-use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, FireTotals};
+use escapement_domain::task::definition::Definition;
+use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, AuditedHosts, FireTotals};
 use serde_json::json;
 
 use super::client::{Client, Request};
@@ -15,7 +16,7 @@ use super::failure::Failure;
 use super::progress::Progress;
 use super::response::WithJson;
 use super::screen::{Screen, note, or_dash, or_empty};
-use super::table::{Narrow, Table};
+use super::table::{Narrow, Table, visible};
 
 /// Page size.
 const PAGE: u32 = 1_000;
@@ -72,7 +73,7 @@ impl FireReconciliation {
         })
     }
 
-    /// Prints the reconciliation. Fails if any occurrence was missed.
+    /// Prints the reconciliation. Fails if any occurrence was missed, or a host has no outcome or two.
     pub(super) fn show(self, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match screen.output {
             Output::Json => {
@@ -86,7 +87,14 @@ impl FireReconciliation {
                 "some fires match no definition or should have been skipped; they may have been scheduled with different time zone data than this program has",
             );
         }
-        if self.totals.missed == 0 { Ok(()) } else { Err(Failure::Reported) }
+        let mut hosts = self.items.iter().flat_map(|fire| &fire.hosts).flat_map(|step| &step.exceptions);
+        let has_discrepancy = hosts.any(|host| host.is_discrepancy);
+        if has_discrepancy {
+            note(
+                "the log records no outcome, or more than one, for some hosts: see `missing` and `duplicate`",
+            );
+        }
+        if self.totals.missed == 0 && !has_discrepancy { Ok(()) } else { Err(Failure::Reported) }
     }
 
     fn table(&self) -> String {
@@ -111,8 +119,29 @@ impl FireReconciliation {
              {missed} missed, {pending} pending, {unexpected} unexpected"
         );
         let listed = if table.is_empty() { String::new() } else { format!("{table}\n") };
-        format!("{listed}{totals}; as of {}\n", self.as_of)
+        let steps =
+            self.items.iter().flat_map(|fire| fire.hosts.iter().map(move |step| hosts_text(fire, step)));
+        let hosts: String = steps.collect();
+        let gap = if hosts.is_empty() { "" } else { "\n" };
+        format!("{listed}{hosts}{gap}{totals}; as of {}\n", self.as_of)
     }
+}
+
+/// A line with the counts of a step's hosts, and one for each host that did not succeed.
+fn hosts_text(fire: &AuditedFire, hosts: &AuditedHosts) -> String {
+    let AuditedHosts { step, total, ran, succeeded, exceptions } = hosts;
+    let step = if step == Definition::HOSTS_STEP { String::new() } else { format!(" step {step}") };
+    let counts = match total {
+        0 => "no host matched".to_owned(),
+        _ => format!("ran on {ran} of {total} hosts, succeeded on {succeeded}"),
+    };
+    let mut lines = vec![format!("{} {}{step}: {counts}", fire.at, fire.task_id)];
+    for host in exceptions {
+        let ran = if host.ran { "" } else { ", did not run" };
+        let why = host.explanation.lines().next().unwrap_or_default();
+        lines.push(format!("  {}: {}{ran}: {why}", host.host, host.status));
+    }
+    lines.iter().map(|line| visible(line) + "\n").collect()
 }
 
 #[cfg(test)]
@@ -144,6 +173,24 @@ mod tests {
             style: Default::default(),
         });
         (String::from_utf8(out).expect("a text"), shown.is_ok())
+    }
+
+    #[test]
+    fn hosts_that_did_not_succeed_are_listed_and_a_discrepancy_is_a_failure() {
+        for (status, is_discrepancy) in [("skipped", false), ("missing", true)] {
+            let host = json!({ "host": "web-3", "status": status, "ran": false, "is_discrepancy": is_discrepancy,
+                               "explanation": "why" });
+            let hosts =
+                json!([{ "step": "hosts", "total": 3, "ran": 2, "succeeded": 2, "exceptions": [host] }]);
+            let fire = json!({ "tenant": "acme", "at": "noon", "task_id": "t", "status": "on_time", "hosts": hosts });
+            let fires = FireReconciliation { items: vec![read(fire)], ..reconciliation(0) };
+            let (text, succeeded) = show(fires, Output::Table);
+            let expected = format!(
+                "noon t: ran on 2 of 3 hosts, succeeded on 2\n  web-3: {status}, did not run: why\n\n"
+            );
+            assert!(text.contains(&expected), "{text}");
+            assert_eq!(succeeded, !is_discrepancy);
+        }
     }
 
     #[test]

@@ -134,6 +134,14 @@ fn sheet(run: &Run, zone: Zone) -> String {
     if !of_workflow.is_empty() {
         text = format!("{text}\n{}", workflow_steps(of_workflow, zone));
     }
+    for step in of_workflow {
+        let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };
+        text = format!("{text}\n{}", items(&matrix.items, zone));
+        if matrix.next_cursor.is_some() {
+            let step = or_empty(&step.name);
+            text = format!("{text}`escapement run show {} --step {step}` lists all hosts\n", run.id);
+        }
+    }
     if !of_chain.is_empty() {
         text = format!("{text}\n{}", steps(of_chain, zone));
     }
@@ -168,7 +176,19 @@ fn item_counts(matrix: &MatrixProgress) -> String {
     if matrix.not_started > 0 {
         counts.push(format!("{} not started", matrix.not_started));
     }
-    if counts.is_empty() { "no items".into() } else { format!("items: {}", counts.join(", ")) }
+    let noun = if are_hosts(&matrix.items) { "hosts" } else { "items" };
+    if counts.is_empty() { "no items".into() } else { format!("{noun}: {}", counts.join(", ")) }
+}
+
+fn matrix_label(item: &MatrixItem) -> String {
+    item.matrix.as_deref().map(|item| item_label(item.get())).unwrap_or_default()
+}
+
+/// Whether the items are those of a step that runs on each host.
+fn are_hosts(items: &[MatrixItem]) -> bool {
+    items.first().is_some_and(|item| {
+        item.host.is_some() && matrix_label(item).strip_prefix("host=") == item.host.as_deref()
+    })
 }
 
 fn items(items: &[MatrixItem], zone: Zone) -> String {
@@ -176,20 +196,29 @@ fn items(items: &[MatrixItem], zone: Zone) -> String {
         return "no items\n".into();
     }
     let finished = format!("FINISHED ({})", zone.name());
-    let mut table = Table::new([">ITEM", "MATRIX", "STATUS", &finished, "EXECUTION", "ERROR"]).narrowing(&[
-        Narrow::Below("ERROR"),
-        Narrow::Below("EXECUTION"),
-        Narrow::NoYear("FINISHED"),
-        Narrow::Cut("MATRIX"),
-    ]);
+    let are_hosts = are_hosts(items);
+    let mut table = if are_hosts {
+        Table::new([">ITEM", "HOST", "STATUS", &finished, "EXECUTION", "DETAIL"]).narrowing(&[
+            Narrow::Below("DETAIL"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+        ])
+    } else {
+        Table::new([">ITEM", "MATRIX", "STATUS", &finished, "EXECUTION", "ERROR"]).narrowing(&[
+            Narrow::Below("ERROR"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+            Narrow::Cut("MATRIX"),
+        ])
+    };
     for item in items {
         table.row([
             item.index.to_string(),
-            item.matrix.as_deref().map(|item| item_label(item.get())).unwrap_or_default(),
+            if are_hosts { or_empty(&item.host) } else { matrix_label(item) },
             item.status.to_string(),
             short_time(&item.finished_at, zone),
             item.execution_id.clone(),
-            shortened(&or_empty(&item.error)),
+            shortened(item.error.as_deref().or(item.reason.as_deref()).unwrap_or_default()),
         ]);
     }
     table.to_string()

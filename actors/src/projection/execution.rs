@@ -4,7 +4,6 @@
 //! The timestamps of finished attempts come from the worker.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::sync::Arc;
 
 use escapement_domain::codec::{self, CodecError, Since};
@@ -14,13 +13,14 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 use serde::{Deserialize, Serialize};
 
+use super::attempt_worker::AttemptWorker;
 use super::workflow::WorkflowRow;
 
 /// Number of most recent attempts that a row keeps.
@@ -118,37 +118,6 @@ fn text_in(sealed: &Sealed) -> Option<&str> {
     std::str::from_utf8(sealed.open().ok()?).ok()
 }
 
-/// The worker that ran an attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AttemptWorker {
-    /// A node of the cluster.
-    Node(NodeId),
-    /// An external worker, by its self-assigned name.
-    Outside(Arc<str>),
-    /// The cluster, which runs the steps of a workflow.
-    Cluster(Since<19>),
-}
-
-impl AttemptWorker {
-    fn of(holder: &Holder) -> Self {
-        match holder {
-            Holder::Node { node, .. } => Self::Node(*node),
-            Holder::Outside { worker, .. } => Self::Outside(worker.clone()),
-            Holder::Cluster { since } => Self::Cluster(*since),
-        }
-    }
-}
-
-impl fmt::Display for AttemptWorker {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(node) => write!(formatter, "node-{node}"),
-            Self::Outside(worker) => formatter.write_str(worker),
-            Self::Cluster(_) => formatter.write_str("cluster"),
-        }
-    }
-}
-
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
@@ -222,6 +191,12 @@ impl Reason {
             Self::Cancelled(CancelCause::OwnerDisabled { .. }) => "its task's owner is disabled or revoked",
             Self::Cancelled(CancelCause::RunTimedOut { .. }) => "its run timed out (execution_timeout)",
             Self::Cancelled(CancelCause::StepCancelled { .. }) => "one of its steps was cancelled",
+            Self::Cancelled(CancelCause::HostUnavailable { .. }) => {
+                "its host went offline or was drained before it started (if_offline: skip)"
+            }
+            Self::Cancelled(CancelCause::FailureLimit { .. }) => {
+                "too many other hosts had failed (stop_after_failures)"
+            }
             Self::Cancelled(CancelCause::OutOfTime) => GiveUpCause::ExecutionTimeout.explanation(),
             Self::Lost(RequeueCause::LeaseExpired { .. }) => {
                 "its worker sent no heartbeat before the lease expired, and the task is delivered at most once"
@@ -284,6 +259,25 @@ impl ExecutionRow {
             Some(Reason::Skipped(reason)) => Some(reason),
             _ => None,
         }
+    }
+
+    /// Its host: the one that a run on each host gave it, or else that of its latest attempt.
+    #[must_use]
+    pub fn host(&self) -> Option<&str> {
+        self.bound_host().map(|host| &**host).or_else(|| self.attempts.last()?.worker.host())
+    }
+
+    /// Its host, if it is an item of a step that runs on each host.
+    #[must_use]
+    pub fn bound_host(&self) -> Option<&Arc<str>> {
+        self.binding.as_ref()?.host.as_ref()
+    }
+
+    /// Whether its running attempt has been out of contact for the task's `lost_after`.
+    #[must_use]
+    pub fn is_unreachable(&self) -> bool {
+        let running = self.attempts.last().filter(|attempt| attempt.outcome.is_none());
+        running.is_some_and(|it| matches!(it.worker, AttemptWorker::Agent { is_unreachable: true, .. }))
     }
 
     /// Returns the correlation id, or the execution id if there is none.
@@ -436,6 +430,11 @@ impl ExecutionRow {
                 self.start(*attempt, AttemptWorker::of(holder), sequence, at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
+            Event::Agent(event, _) => {
+                if let Some(attempt) = self.running() {
+                    attempt.worker.evolve(event, attempt.token);
+                }
+            }
             Event::TaskProgress { percent, message, .. } => {
                 let known = self.progress.take();
                 let percent = percent.or(known.as_ref().map(|known| known.percent)).unwrap_or(0);

@@ -10,6 +10,7 @@
 //! replicated state; HTTP; any clock except the flush ticks.
 
 mod aggregates;
+mod attempt_worker;
 mod base;
 mod buckets;
 mod catch_up;
@@ -49,9 +50,10 @@ use crate::ports::{Storage, Tree};
 pub use self::aggregates::{ExecutionAggregates, MillisHistogram, Percentiles};
 pub use self::execution_summary::ExecutionMetrics;
 pub use self::pruning::PrunedEvents;
+pub use attempt_worker::AttemptWorker;
 pub use base::read_base;
 pub use event_digests::{DIGEST_EVENTS, EventDigest, UNDIGESTED_EVENTS_MAX};
-pub use execution::{ATTEMPTS_KEPT, AttemptRow, AttemptWorker, ExecutionRow, Outcome, Progress, Reason};
+pub use execution::{ATTEMPTS_KEPT, AttemptRow, ExecutionRow, Outcome, Progress, Reason};
 pub use handle::{Projections, Pruned};
 pub use listing::{ExecutionPage, ExecutionQuery};
 pub use models::{Checkpoint, checkpoints};

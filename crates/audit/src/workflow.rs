@@ -1,6 +1,7 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
 use escapement_domain::event::Event;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
 use serde_json::{Map, Value, json};
 
@@ -37,7 +38,7 @@ pub(crate) fn workflow_data(event: &WorkflowEvent) -> Value {
         }),
         WorkflowEvent::WorkflowResumed { run, version, definition, kept, from, requesters, .. } => {
             let opened = definition.open_definition().ok();
-            let steps = opened.as_ref().map(|definition| definition.action.steps()).unwrap_or_default();
+            let steps = opened.as_ref().map(Definition::steps).unwrap_or_default();
             let name = |position: u16| steps.get(usize::from(position)).map(|step| step.name.as_str());
             json!({
                 "task_id": task,
@@ -55,16 +56,20 @@ pub(crate) fn workflow_data(event: &WorkflowEvent) -> Value {
 
 fn kept_data(kept: &KeptStep, name: Option<&str>) -> Value {
     let results = kept.results.iter().map(|(item, result)| (item.to_string(), sealed_text(result)));
-    json!({
+    let mut data = json!({
         "step": name,
         "status": kept.status.map(escapement_domain::execution::state::Status::name),
         "items": kept.items,
         "succeeded_items": kept.succeeded,
         "results": results.collect::<Map<String, Value>>(),
-    })
+    });
+    if !kept.hosts.is_empty() {
+        data["hosts"] = json!(kept.hosts);
+    }
+    data
 }
 
-/// Adds the parameters, the step and the matrix item that an event binds, if any.
+/// Adds the parameters, the step, the host and the matrix item that an event binds, if any.
 pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
     if let Event::TaskScheduled { binding, .. }
     | Event::TaskSkipped { binding, .. }
@@ -75,6 +80,7 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("parameters", binding.parameters.as_ref().map(sealed_text)),
             ("step", binding.step.as_deref().map(Value::from)),
             ("matrix", binding.matrix.as_ref().map(sealed_text)),
+            ("host", binding.host.as_deref().map(Value::from)),
         ];
         fields.extend(bound.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
 use escapement_formats::string_enum;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
-use escapement_service::read_models::{AttemptRow, ExecutionRow, OutputLine};
+use escapement_service::read_models::{AttemptRow, AttemptWorker, ExecutionRow, OutputLine};
 use escapement_service::{ExternalWorkerView, WorkerView};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -42,6 +42,9 @@ pub struct Execution {
     /// Its item of the step's matrix, with one value of each axis.
     #[schema(required = true, value_type = Option<Object>)]
     pub matrix: Option<Box<RawValue>>,
+    /// Its host: the one that a run on each host gave it, or else the agent of its latest attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// The values of its task's parameters. Those of a step are in the execution of its run.
     #[schema(required = true, value_type = Option<Object>)]
     pub parameters: Option<Box<RawValue>>,
@@ -113,6 +116,12 @@ pub struct Attempt {
     pub number: u32,
     /// The worker that ran the attempt.
     pub worker: String,
+    /// The host, if an agent ran the attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Present and true while its host has been out of contact for the task's `lost_after`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unreachable: bool,
     /// The start time.
     pub started_at: String,
     /// The end time.
@@ -349,6 +358,7 @@ impl Execution {
                 _ => None,
             },
             matrix: row.matrix_text().and_then(escapement_formats::json::raw),
+            host: row.host().map(str::to_owned),
             parameters: row
                 .binding
                 .as_ref()
@@ -386,6 +396,9 @@ impl From<&AttemptRow> for Attempt {
         Self {
             number: attempt.number,
             worker: attempt.worker.to_string(),
+            host: attempt.worker.host().map(str::to_owned),
+            is_unreachable: attempt.outcome.is_none()
+                && matches!(attempt.worker, AttemptWorker::Agent { is_unreachable: true, .. }),
             started_at: attempt.started_at.to_string(),
             finished_at: attempt.finished_at.map(|instant| instant.to_string()),
             outcome: attempt.outcome.map(|outcome| outcome.name().into()),

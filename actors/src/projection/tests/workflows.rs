@@ -105,8 +105,14 @@ fn a_retried_run_remembers_its_requesters_and_kept_steps_even_if_its_row_was_pru
         );
 
         let status = Some(Status::Succeeded);
-        let steps =
-            vec![KeptStep { step: 0, status, items: None, succeeded: Vec::new(), results: Vec::new() }];
+        let steps = vec![KeptStep {
+            step: 0,
+            status,
+            items: None,
+            succeeded: Vec::new(),
+            results: Vec::new(),
+            hosts: Vec::new(),
+        }];
         let workflow = RecalledWorkflow { version: 1, definition: None, steps, from: None, requesters };
         let reopening = Reopening {
             execution: run,

@@ -5,7 +5,7 @@ use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
 use super::ledger::Ledger;
-use super::{Fire, Range};
+use super::{Fire, HostLedger, Range};
 use crate::archive::{Archive, AuditError};
 
 /// Records between two progress reports.
@@ -69,10 +69,20 @@ pub fn archived_fires(
         }
         as_of = as_of.max(ledger.last());
         if tenant != TenantId::CLUSTER && only.is_none_or(|only| only == tenant) {
-            ledgers.push((archive.name(tenant), ledger));
+            ledgers.push((tenant, first, ledger));
         }
     }
     progress(total, total);
-    let close = |(tenant, ledger): (String, Ledger)| Ok(TenantFires { tenant, fires: ledger.close(as_of)? });
+    let close = |(tenant, first, ledger): (TenantId, u64, Ledger)| -> Result<TenantFires, AuditError> {
+        let mut fires = ledger.close(as_of)?;
+        if let Some(mut hosts) = HostLedger::of(&fires) {
+            for record in log.walk_from(tenant, first) {
+                let record = record.map_err(|error| archive.broken(error))?;
+                hosts.take(&record);
+            }
+            hosts.close(&mut fires);
+        }
+        Ok(TenantFires { tenant: archive.name(tenant), fires })
+    };
     Ok((as_of, ledgers.into_iter().map(close).collect::<Result<_, AuditError>>()?))
 }

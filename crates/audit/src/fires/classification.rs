@@ -65,7 +65,7 @@ impl TaskTimeline {
                 if status == FireStatus::Pending && emitter.has_run_out() {
                     break;
                 }
-                let fire = Fire { at, moved_from: None, task, status, reason, settled };
+                let fire = Fire { at, moved_from: None, task, status, reason, settled, hosts: None };
                 // A time that is due under two definitions is one occurrence, settled by the first.
                 if emitted.insert(at) && !emitter.emit(fire) {
                     return false;
@@ -88,6 +88,7 @@ impl TaskTimeline {
                 status: FireStatus::Unexpected,
                 reason,
                 settled: Some(settled),
+                hosts: None,
             }
         });
         moved.chain(unexpected).all(|fire| emitter.emit(fire))
@@ -169,6 +170,7 @@ impl TaskTimeline {
             status,
             reason,
             settled,
+            hosts: None,
         };
         let settled = self.queried.moved.iter().map(|run| row(run.at, run.to, self.classify_moved(run)));
         let waiting = self.overrides.iter().filter_map(|(at, change)| match change {

@@ -2,13 +2,13 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Fire, FireStatus, Totals};
+use super::{Fire, FireStatus, HostException, StepHosts, Totals};
 
 /// Renders one occurrence of a tenant's task.
 #[must_use]
 pub fn fire_json(fire: &Fire, tenant: &str) -> Value {
     let settled = fire.settled;
-    json!({
+    let mut rendered = json!({
         "tenant": tenant,
         "task_id": fire.task.to_string(),
         "at": fire.at.to_string(),
@@ -21,6 +21,30 @@ pub fn fire_json(fire: &Fire, tenant: &str) -> Value {
         "execution_id": settled.and_then(|settled| settled.execution).map(|id| id.to_string()),
         "log_index": settled.map(|settled| settled.log_index),
         "seq": settled.map(|settled| settled.sequence),
+    });
+    if let Some(steps) = fire.hosts.as_ref().filter(|steps| !steps.is_empty()) {
+        rendered["hosts"] = steps.iter().map(hosts_json).collect();
+    }
+    rendered
+}
+
+fn hosts_json(step: &StepHosts) -> Value {
+    let host = |host: &HostException| {
+        json!({
+            "host": &*host.host,
+            "status": host.outcome.name(),
+            "ran": host.has_run,
+            "is_discrepancy": host.outcome.is_discrepancy(),
+            "explanation": host.explanation,
+            "execution_id": host.execution.map(|id| id.to_string()),
+        })
+    };
+    json!({
+        "step": &*step.step,
+        "total": step.total,
+        "ran": step.ran,
+        "succeeded": step.succeeded,
+        "exceptions": step.exceptions.iter().map(host).collect::<Value>(),
     })
 }
 

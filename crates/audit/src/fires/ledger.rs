@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::agent::Hosts;
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -56,6 +57,8 @@ pub struct Ledger {
     names_calendars: bool,
     timelines: BTreeMap<TaskId, TaskTimeline>,
     unknown: BTreeSet<TaskId>,
+    /// The tasks with a definition that runs on each host.
+    on_each_host: BTreeSet<TaskId>,
     weight: usize,
     last: Timestamp,
 }
@@ -111,6 +114,7 @@ impl Ledger {
             names_calendars: false,
             timelines: BTreeMap::new(),
             unknown: BTreeSet::new(),
+            on_each_host: BTreeSet::new(),
             weight: 0,
             last: Timestamp::MIN,
         }
@@ -146,6 +150,7 @@ impl Ledger {
         let InitialTaskState { definition, created_at, since, paused, runs, changes, calendars } = initial;
         let mut timeline = TaskTimeline::new(created_at, Timestamp(self.range.from.0 - 1));
         timeline.runs = runs;
+        self.on_each_host.extend(runs_on_each_host(definition).then_some(task));
         if paused {
             timeline.pause(since);
         }
@@ -239,6 +244,7 @@ impl Ledger {
             Event::TaskCreated { definition, created_at, next, paused, .. } => {
                 let definition = decode_definition(task, definition)?;
                 self.names_calendars |= !definition.calendars.is_empty();
+                self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 if *paused {
                     timeline.pause(*created_at);
                 }
@@ -247,6 +253,7 @@ impl Ledger {
             Event::TaskUpdated { definition, next, .. } => {
                 let definition = decode_definition(task, definition)?;
                 self.names_calendars |= !definition.calendars.is_empty();
+                self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 timeline.end(at);
                 timeline.define(task, &definition, at, *next, range);
             }
@@ -271,7 +278,10 @@ impl Ledger {
         let most = self.most;
         let mut fires: Vec<Fire> = Vec::new();
         for (task, timeline) in self.timelines {
-            let whole = timeline.emit(task, scope, as_of, &mut |fire| {
+            let has_hosts = self.on_each_host.contains(&task);
+            let whole = timeline.emit(task, scope, as_of, &mut |mut fire| {
+                let has_execution = fire.settled.is_some_and(|settled| settled.execution.is_some());
+                fire.hosts = (has_hosts && has_execution).then(Vec::new);
                 fires.push(fire);
                 fires.len() <= most
             });
@@ -305,6 +315,10 @@ fn touches(event: &Event, range: Range) -> bool {
         | Event::Corrected(_) => true,
         _ => false,
     }
+}
+
+fn runs_on_each_host(definition: &Definition) -> bool {
+    definition.steps().iter().any(|step| definition.hosts_of(step).is_some_and(Hosts::is_each))
 }
 
 fn decode_definition(task: TaskId, definition: &Sealed) -> Result<Definition, ReconciliationError> {

@@ -12,6 +12,7 @@
 
 mod archived;
 mod classification;
+mod hosts;
 mod json;
 mod ledger;
 mod period;
@@ -26,6 +27,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
 
 pub use self::archived::{FiresOptions, TenantFires, archived_fires};
+pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
 pub use self::json::{fire_json, totals_json};
 pub use self::ledger::{InitialTaskState, Ledger, ReconciliationError};
 
@@ -184,6 +186,9 @@ pub struct Fire {
     pub reason: Option<FireReason>,
     /// The event that settled it, if there is one.
     pub settled: Option<Settled>,
+    /// `None` unless it has an execution and a definition of its task runs on each host. A [`HostLedger`] adds
+    /// the steps that did.
+    pub hosts: Option<Vec<StepHosts>>,
 }
 
 /// The event that settled an occurrence.

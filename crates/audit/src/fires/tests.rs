@@ -1,5 +1,6 @@
 //! Reconciliation of synthetic logs. Minutes are counted from the creation of the task.
 
+mod hosts;
 mod overrides;
 
 use escapement_domain::event::{Event, PauseCause, SkipReason};
@@ -34,6 +35,23 @@ fn every(minutes: u64) -> Definition {
     definition(Trigger::Interval { every: Span::minutes(minutes), anchor: None })
 }
 
+fn record(sequence: u64, at: Timestamp, event: Event) -> Record {
+    let header = RecordHeader {
+        ahead_ms: 0,
+        tenant: TenantId(1),
+        sequence,
+        log_index: 10 * sequence,
+        ordinal: 0,
+        at,
+        actor: "".into(),
+        correlation_id: "".into(),
+        command: None,
+        stream: None,
+        corrections: 0,
+    };
+    Record::chain(header, event, Hash::default())
+}
+
 /// A log that is written event by event.
 struct SyntheticLog {
     ledger: Ledger,
@@ -61,20 +79,7 @@ impl SyntheticLog {
 
     fn add(&mut self, at: Timestamp, event: Event) {
         self.sequence += 1;
-        let header = RecordHeader {
-            ahead_ms: 0,
-            tenant: TenantId(1),
-            sequence: self.sequence,
-            log_index: 10 * self.sequence,
-            ordinal: 0,
-            at,
-            actor: "".into(),
-            correlation_id: "".into(),
-            command: None,
-            stream: None,
-            corrections: 0,
-        };
-        self.ledger.take(&Record::chain(header, event, Hash::default())).expect("accepted");
+        self.ledger.take(&record(self.sequence, at, event)).expect("accepted");
     }
 
     fn fires(&mut self, instant: i64, late_ms: i64) {

@@ -27,12 +27,13 @@ use crate::request::Call;
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; form-action 'self'; base-uri 'none'; \
                       frame-ancestors 'none'; connect-src 'self'";
 /// The pages in the navigation bar.
-const SCREENS: [(&str, &str); 11] = [
+const SCREENS: [(&str, &str); 12] = [
     ("Overview", "/"),
     ("Timeline", "/timeline"),
     ("Tasks", "/tasks"),
     ("Approvals", "/approvals"),
     ("Report", "/report"),
+    ("Hosts", "/hosts"),
     ("Limits", "/limits"),
     ("Alerts", "/alerts"),
     ("Notifications", "/notifications"),

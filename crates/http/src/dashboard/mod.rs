@@ -17,6 +17,7 @@ mod differences;
 mod formatting;
 mod frame;
 mod hooks;
+mod hosts;
 mod limits;
 mod live;
 mod monitor;
@@ -46,8 +47,8 @@ use actix_web::http::Method;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use escapement_security::Permission::{
-    Audit, AuditAllTenants, ChangeTasks, CreateTasks, ManageCluster, ManageNotifications, ManageQueues,
-    OperateTasks, Read,
+    Audit, AuditAllTenants, ChangeTasks, CreateTasks, DrainAgents, ManageCluster, ManageNotifications,
+    ManageQueues, OperateTasks, Read, ReadAgents,
 };
 
 use super::access::{Access, Requirement, session};
@@ -126,6 +127,9 @@ pub(crate) static PAGES: &[Entry] = &[
     page!(GET "/audit/csv", audit::csv, AUDIT),
     page!(GET "/alerts", alerts::show, session(Read)),
     page!(GET "/alerts/csv", alerts::csv, session(Read)),
+    page!(GET "/hosts", hosts::show, session(ReadAgents)),
+    page!(POST "/hosts/{name}/drain", hosts::drain, session(DrainAgents)),
+    page!(POST "/hosts/{name}/undrain", hosts::undrain, session(DrainAgents)),
     page!(GET "/hooks", hooks::show, session(Read)),
     page!(GET "/notifications", notifications::show, session(Read)),
     page!(GET "/notifications/csv", notifications::csv, session(Read)),

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use escapement_domain::execution::state::Status;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
-use escapement_responses::workflows::steps::item_label;
+use escapement_responses::workflows::steps::{host_reason, item_label};
 use escapement_service::ServiceError;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
@@ -63,7 +64,7 @@ pub(super) struct StepLine {
 
 /// Some items of a matrix.
 pub(super) struct MatrixPage {
-    pub(super) step: String,
+    pub(super) heading: String,
     /// The filters by status: address, label, and whether it is the current one.
     pub(super) tabs: Vec<(String, String, bool)>,
     pub(super) items: Vec<StepLine>,
@@ -90,7 +91,6 @@ impl RunSteps {
             Ok(Some(run)) => run,
             Err(error) => return Err(error.into()),
         };
-        let now = visitor.call.service.now();
         let steps: Vec<StepLine> = run.steps.iter().map(|step| step_line(visitor, &run, step)).collect();
         let node = |(step, line): (&WorkflowStep, &StepLine)| {
             let position = |name: &Arc<str>| run.steps.iter().position(|other| other.name == *name);
@@ -110,7 +110,8 @@ impl RunSteps {
         let nodes = run.steps.iter().zip(&steps).map(node).collect();
         let listed = match &filter.step {
             Some(name) => Some(run.step(name).ok_or_else(|| Problem::not_found("the run has no such step"))?),
-            None => None,
+            // The hosts are what a visitor looks for in a run on each host.
+            None => run.steps.iter().find(|step| step.is_on_each_host()).filter(|_| !row.id.is_step()),
         };
         let approval = |step: &WorkflowStep| {
             let held = step.row.as_ref()?.id;
@@ -121,7 +122,7 @@ impl RunSteps {
             page: format!("/executions/{id}"),
             graph: Chain::lay_out(id, run.row.status.name(), nodes),
             steps,
-            matrix: listed.map(|step| matrix_page(&run, step, filter, now)),
+            matrix: listed.map(|step| matrix_page(visitor, &run, step, filter)),
             approvals: run.steps.iter().filter_map(approval).collect(),
             may_retry: may_operate
                 && run.row.status.is_final()
@@ -179,20 +180,36 @@ fn item_counts(step: &WorkflowStep) -> String {
     if counts.is_empty() { "no items".into() } else { counts.join(", ") }
 }
 
-fn matrix_page(run: &WorkflowView, step: &WorkflowStep, filter: &ItemFilter, now: Timestamp) -> MatrixPage {
+/// Why a host has its status.
+fn host_detail(visitor: &Visitor, row: &ExecutionRow) -> String {
+    let waits = || visitor.call.service.execution_service().standing(row.id)?.waiting_for;
+    host_reason(row).filter(|_| row.is_unreachable()).or_else(waits).unwrap_or_else(|| why(row))
+}
+
+fn matrix_page(
+    visitor: &Visitor,
+    run: &WorkflowView,
+    step: &WorkflowStep,
+    filter: &ItemFilter,
+) -> MatrixPage {
+    let now = visitor.call.service.now();
     let tab = |status, label| (items_address(run, step, status, 0), label, status == filter.status);
     let by_status = step.counts().into_iter().map(|counted| tab(Some(counted.0), counted_status(counted)));
     let matches = |row: &ExecutionRow| filter.status.is_none_or(|only| only == row.status);
     let mut rows = step.items.range(filter.start..).filter(|(_, row)| matches(row));
     let line = |row: &ExecutionRow| StepLine {
         page: format!("/executions/{}", row.id),
-        name: item_label(row.matrix_text().unwrap_or_default()),
+        name: item_name(row).unwrap_or_default(),
         icon: StatusIcon::of(row.status),
         duration: duration(row.started_at, row.finished_at, now),
-        detail: why(row),
+        detail: if row.bound_host().is_some() { host_detail(visitor, row) } else { why(row) },
     };
     MatrixPage {
-        step: step.name.to_string(),
+        heading: match (step.is_on_each_host(), run.steps.len()) {
+            (true, 1) => "Hosts".into(),
+            (true, _) => format!("Hosts of {}", step.name),
+            (false, _) => format!("Items of {}", step.name),
+        },
         tabs: std::iter::once(tab(None, "All".to_owned())).chain(by_status).collect(),
         items: rows.by_ref().take(ITEMS_PER_PAGE).map(|(_, row)| line(row)).collect(),
         next: rows.next().map(|(index, _)| items_address(run, step, filter.status, *index)),
@@ -202,7 +219,16 @@ fn matrix_page(run: &WorkflowView, step: &WorkflowStep, filter: &ItemFilter, now
 /// The heading of a step's page after the task's name, such as `test env=dev`.
 pub(super) fn step_heading(row: &ExecutionRow) -> Option<String> {
     let name = row.step_name()?;
-    Some(row.matrix_text().map_or_else(|| name.to_owned(), |item| format!("{name} {}", item_label(item))))
+    Some(match item_name(row) {
+        Some(host) if name == Definition::HOSTS_STEP && row.bound_host().is_some() => host,
+        Some(item) => format!("{name} {item}"),
+        None => name.to_owned(),
+    })
+}
+
+/// The host or the matrix item of a step's execution.
+fn item_name(row: &ExecutionRow) -> Option<String> {
+    row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label))
 }
 
 /// Repeats a step and those that follow it.

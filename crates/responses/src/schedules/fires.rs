@@ -1,6 +1,6 @@
 //! Reconciliation of fires: the occurrences that should have fired, and their outcomes.
 
-use escapement_audit::fires::{Fire, FireStatus, Totals};
+use escapement_audit::fires::{Fire, FireStatus, HostException, StepHosts, Totals};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -60,6 +60,63 @@ pub struct AuditedFire {
     /// The `seq` of the event that settled it.
     #[schema(required = true)]
     pub seq: Option<u64>,
+    /// The outcomes on its hosts, for each step that runs on each host. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<AuditedHosts>,
+}
+
+/// The outcomes of one step of an occurrence on each of its hosts.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct AuditedHosts {
+    /// The step; `hosts` for a task that is not a workflow.
+    pub step: String,
+    /// The number of hosts that were fixed in the log; 0 if none matched.
+    pub total: usize,
+    /// The number of hosts on which an attempt started.
+    pub ran: usize,
+    /// The number of hosts on which it succeeded.
+    pub succeeded: usize,
+    /// Every other host, and the discrepancies of rounds before a retry.
+    pub exceptions: Vec<AuditedHost>,
+}
+
+/// A host on which an occurrence has not succeeded exactly once.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct AuditedHost {
+    /// The host's name.
+    pub host: String,
+    /// `pending`, `failed`, `timed_out`, `lost`, `cancelled`, `skipped`, `missing` (the run ended without an
+    /// outcome for the host) or `duplicate` (the host has more than one).
+    pub status: String,
+    /// Whether an attempt started on the host.
+    pub ran: bool,
+    /// Whether the log is inconsistent about the host.
+    pub is_discrepancy: bool,
+    /// The reason in a sentence.
+    pub explanation: String,
+    /// The host's latest execution.
+    #[schema(required = true)]
+    pub execution_id: Option<String>,
+}
+
+impl From<&StepHosts> for AuditedHosts {
+    fn from(step: &StepHosts) -> Self {
+        let host = |host: &HostException| AuditedHost {
+            host: host.host.to_string(),
+            status: host.outcome.name().into(),
+            ran: host.has_run,
+            is_discrepancy: host.outcome.is_discrepancy(),
+            explanation: host.explanation.clone(),
+            execution_id: host.execution.map(|id| id.to_string()),
+        };
+        Self {
+            step: step.step.to_string(),
+            total: step.total,
+            ran: step.ran,
+            succeeded: step.succeeded,
+            exceptions: step.exceptions.iter().map(host).collect(),
+        }
+    }
 }
 
 /// The number of occurrences per status.
@@ -92,6 +149,7 @@ impl AuditedFire {
             execution_id: settled.and_then(|settled| settled.execution).map(|id| id.to_string()),
             log_index: settled.map(|settled| settled.log_index),
             seq: settled.map(|settled| settled.sequence),
+            hosts: fire.hosts.iter().flatten().map(AuditedHosts::from).collect(),
         }
     }
 }

@@ -25,7 +25,7 @@ pub struct MatrixProgress {
     pub total: Option<u32>,
     /// The number of started items with each status that occurs.
     pub counts: BTreeMap<String, usize>,
-    /// The number of items that wait for `max_parallel`, or that a cancellation prevented.
+    /// The number of items that wait for `max_parallel` or their batch, or that a cancellation prevented.
     pub not_started: usize,
     /// The first 100 started items.
     pub items: Vec<MatrixItem>,
@@ -42,6 +42,12 @@ pub struct MatrixItem {
     /// Its value of each axis.
     #[schema(required = true, value_type = Option<Object>)]
     pub matrix: Option<Box<RawValue>>,
+    /// Its host, if its step runs on each host or an agent ran its latest attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// Why its host was skipped or cancelled, was given up on, or is unreachable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// Its execution.
     #[schema(format = "uuid")]
     pub execution_id: String,
@@ -64,6 +70,8 @@ impl MatrixItem {
         Self {
             index,
             matrix: row.matrix_text().and_then(escapement_formats::json::raw),
+            host: row.host().map(str::to_owned),
+            reason: row.host().and_then(|_| host_reason(row)),
             execution_id: row.id.to_string(),
             status: Status::from(row.status).into(),
             error: row.error.as_ref().map(ToString::to_string),
@@ -71,6 +79,14 @@ impl MatrixItem {
             finished_at: row.finished_at.map(|instant| instant.to_string()),
         }
     }
+}
+
+/// Why the execution of a host has its status, if there is more to say than its error.
+pub fn host_reason(row: &ExecutionRow) -> Option<String> {
+    if row.is_unreachable() {
+        return Some("its host is unreachable; it may still be running there".into());
+    }
+    Some(row.reason.as_ref()?.explanation().into_owned())
 }
 
 /// Describes a matrix item, given as JSON text, in the form `env=dev shard=3`.

@@ -40,7 +40,7 @@ pub struct ArtifactView {
     pub step: Option<Arc<str>>,
     /// The item's position in the step's matrix, from 0.
     pub item: Option<u32>,
-    /// The node that ran the attempt.
+    /// The node that stores it.
     pub node: NodeId,
     /// The attempt.
     pub key: ArtifactKey,
@@ -77,7 +77,7 @@ impl ArtifactView {
     /// The artifacts of one attempt of an execution.
     #[must_use]
     pub fn of_attempt(row: &ExecutionRow, attempt: &AttemptRow) -> Vec<Self> {
-        let AttemptWorker::Node(node) = attempt.worker else { return Vec::new() };
+        let Some(node) = attempt.worker.storing_node() else { return Vec::new() };
         let key = ArtifactKey { tenant: row.tenant, task: row.task, execution: row.id, token: attempt.token };
         let (position, item) = match row.occurrence {
             Occurrence::Step { step, item, .. } => (u32::from(step), item),

@@ -2,13 +2,14 @@
 //!
 //! A follower is woken by new output on this node. Output on other nodes and the execution's end are polled
 //! twice a second. Invariant: each line is delivered once, in order, with its cursor. A client that
-//! reconnects with the last cursor it saw misses nothing.
+//! reconnects with the last cursor it saw misses nothing. Cursors are those of the storing node, so when an agent
+//! uploads to another node, the attempt's output starts again after a notice.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
@@ -54,7 +55,9 @@ pub struct OutputFollower {
     /// Everything up to this cursor was delivered.
     after: Option<OutputCursor>,
     /// Yields when the attempt has written more output on this node.
-    growth: Option<(u32, BoxStream<'static, ()>)>,
+    growth: Option<((u32, NodeId), BoxStream<'static, ()>)>,
+    /// The attempt and node that were read last.
+    source: Option<(u32, NodeId)>,
     /// The attempt whose node was already reported as unreachable.
     unreachable: Option<u32>,
     /// Whether the caller gets a notice in place of the output.
@@ -87,6 +90,7 @@ impl ExecutionService<'_> {
             only,
             after,
             growth: None,
+            source: None,
             unreachable: None,
             is_withheld,
             is_finished: false,
@@ -147,7 +151,7 @@ impl OutputFollower {
         for attempt in attempts {
             let number = attempt.number;
             let after = self.after.filter(|after| after.attempt == number);
-            let AttemptWorker::Node(node) = attempt.worker else {
+            let Some(node) = attempt.worker.storing_node() else {
                 let page = ping_output(&self.row, &attempt, after, LINES_PER_BATCH);
                 if page.lines.is_empty() || self.is_withheld {
                     continue;
@@ -159,6 +163,9 @@ impl OutputFollower {
             if self.is_withheld {
                 self.after = Some(end_of_attempt(number));
                 return Ok(vec![(withheld_notice(&attempt), end_of_attempt(number))]);
+            }
+            if let Some(notice) = self.switch_source(&attempt, node) {
+                return Ok(vec![notice]);
             }
             let query =
                 OutputQuery { execution: self.row.id, attempt: number, node, after, limit: LINES_PER_BATCH };
@@ -185,14 +192,38 @@ impl OutputFollower {
         Ok(Vec::new())
     }
 
+    /// Starts an attempt's output again if the cursor may be that of another node, and returns the notice.
+    fn switch_source(&mut self, attempt: &AttemptRow, node: NodeId) -> Option<(OutputLine, OutputCursor)> {
+        let number = attempt.number;
+        if self.source.replace((number, node)) == Some((number, node)) {
+            return None;
+        }
+        self.unreachable = None;
+        let has_moved = matches!(attempt.worker, AttemptWorker::Agent { has_moved: true, .. });
+        if !has_moved || self.after.is_none_or(|after| after.attempt != number) {
+            return None;
+        }
+        let start = end_of_attempt(number.saturating_sub(1));
+        self.after = Some(start);
+        let text =
+            format!("the output of attempt {number} moved to node {node} and is repeated from its start");
+        Some((
+            OutputLine { attempt: number, at: self.service.now(), stream: LineStream::System, text },
+            start,
+        ))
+    }
+
     /// Resolves when there may be more output.
     async fn await_output(&mut self) {
         let runs = |attempt: &&AttemptRow| attempt.outcome.is_none();
-        let running = self.wanted().rfind(runs).map(|attempt| (attempt.number, attempt.worker.clone()));
-        if let Some((number, AttemptWorker::Node(node))) = running
-            && self.growth.as_ref().is_none_or(|(known, _)| *known != number)
+        let running = self
+            .wanted()
+            .rfind(runs)
+            .and_then(|attempt| Some((attempt.number, attempt.worker.storing_node()?)));
+        if let Some((number, node)) = running
+            && self.growth.as_ref().is_none_or(|(known, _)| *known != (number, node))
         {
-            self.growth = Some((number, self.service.deps.outputs.growth(self.row.id, node)));
+            self.growth = Some(((number, node), self.service.deps.outputs.growth(self.row.id, node)));
         }
         let notified = async {
             match &mut self.growth {
@@ -221,10 +252,7 @@ impl OutputFollower {
 pub(crate) fn unreachable_notice(attempt: &AttemptRow) -> OutputLine {
     let number = attempt.number;
     let worker = &attempt.worker;
-    let node = match worker {
-        AttemptWorker::Node(node) => node.to_string(),
-        AttemptWorker::Outside(_) | AttemptWorker::Cluster(_) => worker.to_string(),
-    };
+    let node = worker.storing_node().map_or_else(|| worker.to_string(), |node| node.to_string());
     OutputLine {
         attempt: number,
         at: attempt.started_at,

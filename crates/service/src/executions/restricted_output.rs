@@ -30,8 +30,9 @@ pub(crate) fn withheld_notice(attempt: &AttemptRow) -> OutputLine {
 
 /// `step` is the name of the step, if the execution is one.
 fn may_report_compliance(definition: &Definition, step: Option<&str>) -> bool {
+    let steps = definition.steps();
     let action = match step {
-        Some(name) => definition.action.steps().iter().find(|step| step.name == name).and_then(Step::action),
+        Some(name) => steps.iter().find(|step| step.name == name).and_then(Step::action),
         None => Some(&definition.action),
     };
     let Some(action @ Action::Builtin { operation: Operation::Report { .. }, .. }) = action else {

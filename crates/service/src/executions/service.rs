@@ -182,13 +182,14 @@ impl ExecutionService<'_> {
                 AttemptWorker::Outside(_) if ping_output(&row, attempt, after, 1).lines.is_empty() => {
                     continue;
                 }
+                AttemptWorker::Agent { stored_on: None, .. } => continue,
                 _ if limit == 0 => {
                     // The next page begins with this attempt.
                     page.next = Some(end_of_attempt(attempt.number.saturating_sub(1)));
                     break;
                 }
                 AttemptWorker::Outside(_) => Ok(ping_output(&row, attempt, after, limit)),
-                AttemptWorker::Node(node) => {
+                AttemptWorker::Node(node) | AttemptWorker::Agent { stored_on: Some(node), .. } => {
                     let output = OutputQuery { execution: id, attempt: attempt.number, node, after, limit };
                     self.deps.outputs.read(output).await
                 }

@@ -6,6 +6,7 @@
 
 mod candidates;
 mod from_state;
+mod hosts;
 #[cfg(test)]
 mod model;
 
@@ -68,7 +69,7 @@ pub struct FiresPage {
 #[derive(Clone)]
 struct Reconciliation {
     as_of: Timestamp,
-    fires: Arc<[Fire]>,
+    fires: Arc<Vec<Fire>>,
 }
 
 /// The cache key: tenant, range and optional task.
@@ -123,7 +124,11 @@ impl ScheduleService<'_> {
         let Reconciliation { as_of, fires: all } = match cached {
             Some(reconciliation) => reconciliation,
             None => {
-                let reconciliation = self.reconcile(name, tenant.is_some(), query).await?;
+                let mut reconciliation = self.reconcile(name, tenant.is_some(), query).await?;
+                if let Some(number) = self.tenant_number(name) {
+                    let fires = Arc::make_mut(&mut reconciliation.fires);
+                    self.reconcile_hosts(number, fires).await?;
+                }
                 self.reconciliations.keep(key, &reconciliation);
                 reconciliation
             }

@@ -17,7 +17,7 @@ use escapement_formats::json::{ValidationError, read, request_body, shown, sugge
 use utoipa::ToSchema;
 
 use super::WorkflowService;
-use super::steps::{WholeRun, WorkflowStep};
+use super::steps::{HostsByStep, WholeRun, WorkflowStep};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::executions::service::reopening;
@@ -196,7 +196,15 @@ impl WorkflowService<'_> {
             }
             Some(_) => step.rows().next().is_none(),
         };
-        if let Some(step) = steps.iter().find(is_gone) {
+        let has_hosts = plan.steps.iter().any(|step| step.each_host.is_some());
+        let hosts = if has_hosts { self.hosts_by_step(run)? } else { HostsByStep::new() };
+        // Hosts are recalled by position, so a gap would assign the successes to other hosts.
+        let lacks_hosts = |step: &&WorkflowStep| {
+            hosts
+                .get(&step.position)
+                .is_some_and(|hosts| (0..).zip(hosts.keys()).any(|(at, item)| at != *item))
+        };
+        if let Some(step) = steps.iter().find(|step| is_gone(step) || lacks_hosts(step)) {
             let reason = format!(
                 "cannot retry the run: this node no longer has the history of step `{}`. Start a new run",
                 step.name
@@ -206,7 +214,7 @@ impl WorkflowService<'_> {
         let recalled = RecalledWorkflow {
             version: run.task_version,
             definition: self.unchanged_definition(run).is_none().then_some(definition),
-            steps: ended_steps(&plan, &steps, from),
+            steps: ended_steps(&plan, &steps, &hosts, from),
             from,
             requesters: workflow.requesters.clone(),
         };
@@ -236,21 +244,26 @@ fn check_size(bytes: usize) -> Result<(), ServiceError> {
 
 /// The status with which a step is recalled. One that a cancellation prevented counts as cancelled, so that it
 /// runs now and keeps the items that had succeeded.
-fn recalled_status(step: &WorkflowStep) -> Option<Status> {
-    let was_prevented = step.was_stopped() || step.status.is_none() && !step.items.is_empty();
+fn recalled_status(step: &WorkflowStep, has_hosts: bool) -> Option<Status> {
+    let was_prevented = step.was_stopped() || step.status.is_none() && (has_hosts || !step.items.is_empty());
     if was_prevented { Some(Status::Cancelled) } else { step.status }
 }
 
 /// What a retry needs to know of each step. The state machine decides what it keeps; this anticipates that, so
 /// that the command has only the results that a repeated step reads.
-fn ended_steps(plan: &Plan, steps: &[WorkflowStep], from: Option<RetryFrom>) -> Vec<KeptStep> {
+fn ended_steps(
+    plan: &Plan,
+    steps: &[WorkflowStep],
+    hosts: &HostsByStep,
+    from: Option<RetryFrom>,
+) -> Vec<KeptStep> {
     let mut repeated = BTreeSet::new();
     let mut read = BTreeSet::<usize>::new();
     let mut ended = Vec::new();
     for (position, (planned, step)) in plan.steps.iter().zip(steps).enumerate() {
         let starts_over = from.is_some_and(|from| from.step == step.position)
             || planned.needs.iter().any(|need| repeated.contains(need));
-        let status = recalled_status(step).filter(|_| !starts_over);
+        let status = recalled_status(step, hosts.contains_key(&step.position)).filter(|_| !starts_over);
         let is_kept = status
             .is_some_and(|status| from.is_some() || matches!(status, Status::Succeeded | Status::Skipped));
         if !is_kept {
@@ -264,12 +277,14 @@ fn ended_steps(plan: &Plan, steps: &[WorkflowStep], from: Option<RetryFrom>) -> 
         let own = step.row.iter().map(|row| (0, row)).filter(|_| is_kept);
         let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
         let is_read = read.contains(&usize::from(step.position));
+        let hosts = hosts.get(&step.position).filter(|_| !is_kept);
         KeptStep {
             step: step.position,
             status: Some(status),
             items: step.total,
             succeeded: counted.clone().filter(|_| !is_kept).map(|(item, _)| item).collect(),
             results: results(own.chain(counted).filter(|_| is_read)),
+            hosts: hosts.into_iter().flat_map(|by_item| by_item.values().cloned()).collect(),
         }
     };
     ended.into_iter().map(recalled).collect()

@@ -72,8 +72,13 @@ impl WorkflowStep {
     /// Whether it was skipped only because its run was cancelled or timed out.
     #[must_use]
     pub fn was_stopped(&self) -> bool {
-        let reason = self.row.as_ref().and_then(|row| row.reason.as_ref());
-        matches!(reason, Some(Reason::Skipped(SkipReason::RunStopped { .. })))
+        self.row.as_ref().is_some_and(was_stopped)
+    }
+
+    /// Whether its items are hosts.
+    #[must_use]
+    pub fn is_on_each_host(&self) -> bool {
+        self.items.values().next().is_some_and(|row| row.bound_host().is_some())
     }
 
     /// The number of its started items with each status that occurs.
@@ -98,12 +103,19 @@ impl WorkflowStep {
             if any(|status| status != Status::Queued) { Status::Running } else { Status::Queued }
         } else if any(Status::is_failure) {
             Status::Failed
-        } else if is_incomplete || any(|status| status == Status::Cancelled) {
+        } else if is_incomplete
+            || any(|status| status == Status::Cancelled)
+            || self.items.values().any(was_stopped)
+        {
             Status::Cancelled
         } else {
             Status::Succeeded
         }
     }
+}
+
+fn was_stopped(row: &Arc<ExecutionRow>) -> bool {
+    matches!(row.skip_reason(), Some(SkipReason::RunStopped { .. }))
 }
 
 impl WorkflowView {
@@ -299,19 +311,48 @@ impl WorkflowService<'_> {
     fn counted_rows(self, run: &ExecutionRow) -> Result<RowsByItem, ServiceError> {
         let mut rows = BTreeMap::new();
         let Some(workflow) = &run.workflow else { return Ok(rows) };
+        self.visit_rows(run, |row| {
+            if let Occurrence::Step { step, item, .. } = row.occurrence
+                && workflow.counts(&row)
+            {
+                rows.insert((step, item), row);
+            }
+        })?;
+        Ok(rows)
+    }
+
+    /// The hosts of each step that ran on each host. They include those whose executions a retry has replaced,
+    /// because that retry may have been cancelled before it reached the step.
+    pub(super) fn hosts_by_step(self, run: &ExecutionRow) -> Result<HostsByStep, ServiceError> {
+        let mut hosts = HostsByStep::new();
+        let Some(workflow) = &run.workflow else { return Ok(hosts) };
+        self.visit_rows(run, |row| {
+            if let Occurrence::Step { round, step, item: Some(item), .. } = row.occurrence
+                && let Some(host) = row.bound_host().filter(|_| round >= workflow.step(step).first)
+            {
+                hosts.entry(step).or_default().insert(item, host.clone());
+            }
+        })?;
+        Ok(hosts)
+    }
+
+    fn visit_rows(
+        self,
+        run: &ExecutionRow,
+        mut visit: impl FnMut(Arc<ExecutionRow>),
+    ) -> Result<(), ServiceError> {
         let mut query = ExecutionQuery { run: Some(run.id), ..ExecutionQuery::newest(PAGE) };
         loop {
             let page = self.deps.read_models.executions(run.tenant, &query)?;
-            for row in page.items.into_iter().filter(|row| workflow.counts(row)) {
-                if let Occurrence::Step { step, item, .. } = row.occurrence {
-                    rows.insert((step, item), row);
-                }
-            }
-            let Some(next) = page.next else { return Ok(rows) };
+            page.items.into_iter().for_each(&mut visit);
+            let Some(next) = page.next else { return Ok(()) };
             query.before = Some(next);
         }
     }
 }
+
+/// Host names by the positions of their step and item.
+pub(super) type HostsByStep = BTreeMap<u16, BTreeMap<u32, Arc<str>>>;
 
 /// Executions by the positions of their step and item.
 type RowsByItem = BTreeMap<(u16, Option<u32>), Arc<ExecutionRow>>;
