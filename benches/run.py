@@ -55,6 +55,11 @@ RESOURCES = [
         "idle --clients 10000 --seconds 20",
         "{cpu_percent:.1f} % of a core; {bytes_per_client:,.0f} bytes per worker",
     ),
+    (
+        "5,000 idle agents, then one task on each",
+        "agents --clients 5000",
+        "{cpu_percent:.1f} % of a core; {memory_added_mib:,.0f} MiB added; {per_second:,.0f} hosts per second",
+    ),
 ]
 REQUESTS = [
     "/",

@@ -7,6 +7,7 @@
 //! duplicate or early occurrence fails the run. Does not contain: knowledge of node internals. It is only a
 //! client.
 
+mod agents;
 mod calls;
 mod clients;
 mod creates;
@@ -32,7 +33,7 @@ mod workflows;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use escapement_domain::limits::SLOTS_MAX;
+use escapement_domain::limits::{MATRIX_ITEMS_MAX, SLOTS_MAX};
 
 use self::limit::HardwareBaseline;
 use self::load::Load;
@@ -69,11 +70,12 @@ const EXAMPLES: &str = "Examples:
   escapement bench storage --rate 100 --seconds 600
   escapement bench matrix --tasks 10000
   escapement bench steps --nodes 3
+  escapement bench agents --clients 5000
   escapement bench soak --nodes 3 --seconds 3600
 
 Prints one JSON object. Fields that a benchmark does not measure are null. `limit` is the hardware baseline, measured in the same run on the same data directory: the latency of a 256-byte write with fdatasync, and of a loopback round trip. `ratio` is `per_second` divided by the disk's sequential sync rate (1,000 / fsync_p50_ms); above 1, the log shares syncs among commands.
 
-In `calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
+In `calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `agents`, `cpu_percent` and `memory_added_mib` are measured while the agents are idle, and `per_second` is the hosts per second of one task that runs on each of them. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
 
 `lost` counts occurrences without an execution and acknowledged tasks that are missing; `doubled` counts duplicates. The exit status is 1 if there are any, if a fire was early, or if a process is left after all executions have finished. It is also 1 if, in `soak`, the file descriptors, threads or memory of a node keep growing; `resources` shows them for each node.
 
@@ -92,15 +94,17 @@ pub struct BenchCommand {
     /// Number of tasks to create [calls, fires, memory, restart, running, programs], or of items [matrix]
     #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
     tasks: u64,
-    /// Number of connections that create tasks or wait for work [creates, idle]
-    #[arg(long, default_value = "64", value_parser = clap::value_parser!(u64).range(1..=CLIENTS_MAX))]
+    /// Number of connections that create tasks or wait for work [creates, idle], or of agents [agents: 5000 by default]
+    #[arg(long, default_value = "64", default_value_if("bench", "agents", "5000"))]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=CLIENTS_MAX))]
     clients: u64,
     /// Fires per second [lateness, storage; soak: 100 by default]
     #[arg(long, default_value = "1000", default_value_if("bench", "soak", "100"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     rate: u64,
-    /// Duration of the run [creates, lateness, idle, storage, steps; soak: 600 by default]
+    /// Duration of the run [creates, lateness, idle, storage, steps; soak: 600 by default], or of its idle part [agents: 20 by default]
     #[arg(long, default_value = "10", default_value_if("bench", "soak", "600"))]
+    #[arg(default_value_if("bench", "agents", "20"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
     /// Number of times to kill the leader [failover]
@@ -144,6 +148,8 @@ enum Bench {
     Matrix,
     /// Time from one step of a workflow to the next, in a chain of 50
     Steps,
+    /// Cost of idle agents, and time to run one task on each of them
+    Agents,
 }
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
@@ -164,6 +170,7 @@ impl BenchCommand {
             }
             Bench::Failover => Some("`bench failover` only kills nodes that it started: remove --address"),
             Bench::Soak => Some("`bench soak` reads /proc of the nodes that it starts: remove --address"),
+            Bench::Agents => Some("`bench agents` only adds agents to nodes that it started: remove --address"),
             _ => None,
         };
         if let Some(reason) = own_only.filter(|_| connection.address.is_some()) {
@@ -178,6 +185,11 @@ impl BenchCommand {
             return Err(Failure::Usage(format!(
                 "`bench soak` needs --seconds {} or more",
                 soak::SECONDS_MIN
+            )));
+        }
+        if self.bench == Bench::Agents && self.clients > MATRIX_ITEMS_MAX as u64 {
+            return Err(Failure::Usage(format!(
+                "a task runs on at most {MATRIX_ITEMS_MAX} hosts: lower --clients"
             )));
         }
         escapement_executor::take_all_descriptors();
@@ -244,6 +256,11 @@ impl BenchCommand {
             Bench::Running => running::measure(load, self.tasks, own.as_deref(), &mut report).await?,
             Bench::Idle => {
                 idle::measure(load, self.clients, self.seconds, own.as_deref(), &mut report).await?;
+            }
+            Bench::Agents => {
+                if let Some(nodes) = own.as_deref() {
+                    agents::measure(load, self.clients, self.seconds, nodes, &mut report).await?;
+                }
             }
             Bench::Programs => {
                 if let Some(nodes) = own.as_deref() {

@@ -48,6 +48,8 @@ pub(super) struct Report {
     pub(super) cpu_percent: Option<f64>,
     /// Resident memory of all nodes, at the end or at peak concurrency.
     pub(super) memory_mib: Option<f64>,
+    /// Growth of the nodes' resident memory from before the agents joined.
+    pub(super) memory_added_mib: Option<f64>,
     /// Sum of each node's peak resident memory.
     pub(super) memory_peak_mib: Option<f64>,
     /// Each node's resource usage during a soak.
@@ -78,6 +80,7 @@ impl Report {
             &mut self.ready_ms,
             &mut self.first_answer_ms,
             &mut self.memory_mib,
+            &mut self.memory_added_mib,
             &mut self.memory_peak_mib,
             &mut self.commit_p50_ms,
             &mut self.commits_per_step,

@@ -110,6 +110,11 @@ async fn exchange(
         Call::Read(task) => write!(buffer, "GET /api/scheduled-tasks/{task} HTTP/1.1\r\n{headers}\r\n"),
     }?;
     stream.write_all(buffer).await?;
+    read_response(stream, buffer).await
+}
+
+/// Replaces the buffer's contents with one whole response.
+async fn read_response(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Result<Head> {
     buffer.clear();
     loop {
         if stream.read_buf(buffer).await? == 0 {
@@ -118,6 +123,42 @@ async fn exchange(
         if let Some(head) = Head::parse_complete(buffer)? {
             return Ok(head);
         }
+    }
+}
+
+/// A connection without TLS for requests with binary bodies. It keeps no buffer between requests.
+pub(super) struct RawConnection {
+    address: String,
+    stream: TcpStream,
+}
+
+impl RawConnection {
+    pub(super) async fn open(address: &str) -> Result<Self, Failure> {
+        let stream = TcpStream::connect(address).await.map_err(broken)?;
+        stream.set_nodelay(true).map_err(broken)?;
+        Ok(Self { address: address.to_owned(), stream })
+    }
+
+    pub(super) async fn reopen(&mut self) -> Result<(), Failure> {
+        *self = Self::open(&self.address).await?;
+        Ok(())
+    }
+
+    /// Returns the status and the body of the response. `head` is the request line and all headers but the length.
+    pub(super) async fn send(
+        &mut self,
+        head: &str,
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<(StatusCode, Vec<u8>), Failure> {
+        let mut buffer = format!("{head}content-length: {}\r\n\r\n", body.len()).into_bytes();
+        buffer.extend_from_slice(body);
+        let exchanged = async {
+            self.stream.write_all(&buffer).await?;
+            read_response(&mut self.stream, &mut buffer).await
+        };
+        let head = tokio::time::timeout(timeout, exchanged).await.map_err(broken)?.map_err(broken)?;
+        Ok((head.status, buffer.split_off(head.bytes)))
     }
 }
 

@@ -83,7 +83,8 @@ fn nothing() -> Value {
     json!({ "type": "builtin", "operation": "noop" })
 }
 
-async fn post(load: &Load, request: Request) -> Result<String, Failure> {
+/// Sends a request, and returns the `id` of its response.
+pub(super) async fn post(load: &Load, request: Request) -> Result<String, Failure> {
     let response = load.client().execute(&request.with_fresh_key()?).await?.json()?;
     response["id"].as_str().map(str::to_owned).ok_or_else(|| Failure::stopped("a response has no id"))
 }
@@ -94,7 +95,7 @@ async fn create(load: &Load, name: &str, steps: &Value) -> Result<String, Failur
 }
 
 /// Runs a workflow to its end. Returns the run's id and its duration in milliseconds.
-async fn run(load: &Load, task: &str) -> Result<(String, f64), Failure> {
+pub(super) async fn run(load: &Load, task: &str) -> Result<(String, f64), Failure> {
     let id = post(load, Request::post(["api", "scheduled-tasks", task, "run"])).await?;
     let began = Stopwatch::start();
     while began.elapsed() < RUN_TIMEOUT {

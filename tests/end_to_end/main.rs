@@ -9,6 +9,7 @@
 
 mod access;
 mod activities;
+mod agents;
 mod alert_rules;
 mod alerts;
 mod approvals;

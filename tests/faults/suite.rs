@@ -3,12 +3,14 @@
 //! Each test injects one kind of fault while a thousand tasks become due ([`campaign`]): processes are killed
 //! and frozen, links are cut, slowed and reset, disks fill and fail, clocks jump, nodes are replaced.
 //! [`nights`] only needs a fake clock, and [`silences`] a single call over a link that drops every packet.
+//! [`agents`] follows one long job on an agent.
 //! After the faults are removed, the evidence is collected from outside only ([`evidence`]): the responses
 //! to clients, the calls that the HTTP target saw, and the event logs of the stopped nodes. `README.md`
 //! describes each test and what it needs.
 
 #![allow(clippy::disallowed_methods, reason = "these tests are outside of every node")]
 
+mod agents;
 mod campaign;
 mod checker;
 mod clocks;

@@ -1,5 +1,6 @@
 //! The test harness: node processes, an API client, HTTP targets and polling helpers.
 
+pub(crate) mod agent;
 pub(crate) mod api;
 pub(crate) mod breakers;
 pub(crate) mod cluster;

@@ -1,0 +1,204 @@
+//! Real agents: joining, choosing hosts, and jobs that outlive their agent or node.
+
+use std::fs;
+use std::time::Duration;
+
+use escapement_domain::record::Hash;
+use escapement_security::agent_credentials::AgentKey;
+use serde_json::{Value, json};
+
+use crate::harness::agent::{Agent, CountingJob, join_token, listed_agent, output_lines};
+use crate::harness::api::{Api, items, text};
+use crate::harness::cluster::Cluster;
+use crate::harness::definitions::{
+    await_status, cancel, execution, executions, manual, once_in, run, script, with,
+};
+use crate::harness::program::{is_process_alive, run_cli};
+use crate::harness::wait::{eventually, instant_in, until};
+
+const PASSWORD: &str = "made-up-password-43";
+
+/// One node and the agents `web-1` to `web-COUNT`.
+#[track_caller]
+fn fleet(count: u32) -> (Cluster, Api, Vec<Agent>) {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let token = join_token(&api);
+    let agents = (1..=count).map(|number| Agent::join(&cluster, &format!("web-{number}"), &token)).collect();
+    (cluster, api, agents)
+}
+
+/// A manual task that runs a script once, on one web server.
+fn on_web(name: &str, line: &str) -> Value {
+    let fields = json!({ "hosts": { "match": { "role": "web" } }, "retry": { "max_attempts": 1 } });
+    with(script(name, &manual(), line), fields)
+}
+
+/// Starts a job on a web server, and returns its execution once its first output is stored.
+#[track_caller]
+fn start_counting(api: &Api, job: &CountingJob) -> String {
+    let id = run(api, &api.create_id(&on_web("count", &job.script("0.1", 1))));
+    until("output arrives while the job runs", || output_lines(api, &id).is_some_and(|it| !it.is_empty()));
+    id
+}
+
+/// `HOST STATUS` for each host in one round of a run, sorted.
+#[track_caller]
+fn outcomes(api: &Api, run: &str, round: u32) -> Vec<String> {
+    let rows = items(&api.get(&format!("/api/executions?run_id={run}")));
+    let rows = rows.iter().filter(|row| row["round"] == round);
+    let mut outcomes: Vec<String> =
+        rows.filter_map(|row| Some(format!("{} {}", row["host"].as_str()?, text(row, "status")))).collect();
+    outcomes.sort();
+    outcomes
+}
+
+#[test]
+fn an_agent_returns_output_and_artifacts_and_keeps_no_secret_on_disk() {
+    let (_cluster, api, agents) = fleet(1);
+    assert_eq!(listed_agent(&api, "web-1").expect("listed")["labels"], json!({ "role": "web" }));
+    assert!(run_cli(&api, &["agent", "list"], None).expect(0).out.contains("web-1"));
+    let secret = json!({ "value": PASSWORD }).to_string();
+    assert!(api.send("PUT", "/api/secrets/pw", &[], Some(&secret)).status < 300);
+
+    let job = CountingJob::new();
+    let mut task =
+        on_web("keeps", &format!("echo \"pw=$PW\"; echo ${{#PW}} > length; {}", job.script("0.1", 1)));
+    task["action"]["env"] = json!({ "PW": "{{secrets.pw}}" });
+    task["action"]["artifacts"] = json!(["length"]);
+    let id = run(&api, &api.create_id(&task));
+    let first = eventually("output arrives", || output_lines(&api, &id)?.into_iter().next());
+    assert_eq!(first, "pw=***");
+    // The journal and the spool exist only while the attempt is open.
+    let leaks = agents[0].files_containing(PASSWORD);
+    assert!(leaks.is_empty(), "{leaks:?}");
+
+    job.release();
+    let ended = await_status(&api, &id, "succeeded");
+    assert!(ended["attempts"][0]["host"] == "web-1", "{ended}");
+    let artifact = api.send("GET", &format!("/api/executions/{id}/artifacts/content?path=length"), &[], None);
+    assert_eq!((artifact.status, artifact.body), (200, format!("{}\n", PASSWORD.len())));
+}
+
+#[test]
+fn a_host_refuses_a_program_that_only_the_nodes_allow() {
+    let (_cluster, api, _agents) = fleet(1);
+    let fields = json!({
+        "action": { "type": "process", "program": "/bin/echo" },
+        "hosts": { "names": ["web-1"] },
+    });
+    let id = run(&api, &api.create_id(&with(on_web("refused", ""), fields)));
+    let error = text(&await_status(&api, &id, "failed"), "error");
+    assert!(error.contains("/bin/echo") && error.contains("allow"), "{error}");
+}
+
+#[test]
+fn a_rollout_stops_at_its_failure_limit_and_a_retry_spares_the_hosts_that_succeeded() {
+    let (cluster, api, _agents) = fleet(3);
+    let (from, starts) = (instant_in(-1_000), cluster.scratch_dir().join("starts"));
+    // Hosts start in the order of their names, and only the second start fails.
+    let line = format!("echo >> {0}; [ $(wc -l < {0}) -ne 2 ]", starts.display());
+    let hosts = json!({ "match": { "role": "web" }, "run": "each", "batch": [1], "stop_after_failures": 1 });
+    let task =
+        api.create_id(&with(on_web("patch", &line), json!({ "trigger": once_in(500), "hosts": hosts })));
+    let id = eventually("the task fires", || executions(&api, &task).first().map(|run| text(run, "id")));
+    await_status(&api, &id, "failed");
+    assert_eq!(outcomes(&api, &id, 1), ["web-1 succeeded", "web-2 failed", "web-3 skipped"]);
+
+    let arguments = ["audit", "fires", "--from", &from, "--to", &instant_in(0), "--task", &task];
+    let report = run_cli(&api, &arguments, None);
+    assert!(
+        ["ran on 2 of 3 hosts", "web-2", "web-3"].iter().all(|part| report.out.contains(part)),
+        "{report:?}"
+    );
+
+    run_cli(&api, &["run", "retry", &id], None).expect(0);
+    until("the retry succeeds", || execution(&api, &id)["status"] == "succeeded");
+    assert_eq!(outcomes(&api, &id, 2), ["web-2 succeeded", "web-3 succeeded"]);
+    assert_eq!(fs::read_to_string(starts).expect("written").lines().count(), 4);
+}
+
+#[test]
+fn exec_prints_the_output_of_each_host() {
+    let (_cluster, api, _agents) = fleet(2);
+    let exec =
+        |line: &str| run_cli(&api, &["exec", "--on-each", "role=web", "--", "/bin/sh", "-c", line], None);
+    let shown = exec("echo up-$((6 * 7))").expect(0).out;
+    assert_eq!(shown.matches("up-42").count(), 2, "{shown}");
+    assert!(shown.contains("web-1") && shown.contains("web-2"), "{shown}");
+    assert_ne!(exec("exit 3").code, 0);
+}
+
+#[test]
+fn a_killed_agent_reattaches_to_its_job() {
+    let (cluster, api, mut agents) = fleet(1);
+    let job = CountingJob::new();
+    let id = start_counting(&api, &job);
+    agents[0].process.kill();
+    job.await_progress();
+    let printed = job.printed().len();
+    agents[0].restart_as(&cluster, |command| command);
+    until("the upload continues", || output_lines(&api, &id).is_some_and(|lines| lines.len() > printed));
+
+    // This time the job ends while no agent runs.
+    agents[0].process.kill();
+    job.release();
+    until("the job ends", || !is_process_alive(job.starts()[0]));
+    agents[0].restart_as(&cluster, |command| command);
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
+fn cancelling_stops_the_job_on_its_host() {
+    let (_cluster, api, _agents) = fleet(1);
+    let job = CountingJob::new();
+    cancel(&api, &start_counting(&api, &job));
+    until("the job is gone", || !is_process_alive(job.starts()[0]));
+}
+
+#[test]
+fn a_revoked_agent_exits_and_cannot_return_with_its_key() {
+    let (cluster, api, mut agents) = fleet(1);
+    assert!(api.send("DELETE", "/api/agents/web-1", &[], None).status < 300);
+    assert_ne!(agents[0].process.await_exit(Duration::from_secs(40)), Some(0));
+    agents[0].restart_as(&cluster, |command| command);
+    assert_ne!(agents[0].process.await_exit(Duration::from_secs(40)), Some(0));
+    assert_eq!(listed_agent(&api, "web-1"), None);
+}
+
+#[test]
+fn an_agent_key_and_a_join_token_open_no_other_route() {
+    let (_cluster, api, _) = fleet(0);
+    let token = join_token(&api);
+    let key = AgentKey { tenant: "acme".into(), name: "web-1".into(), secret: "k".repeat(43) };
+    let join = |digest: Hash| {
+        let body = json!({ "token": token, "name": "web-1", "key_digest": digest.to_string() });
+        api.anonymous().post("/api/agent/join", &body)
+    };
+    assert_eq!(join(key.digest()).expect(200)["name"], "web-1");
+    assert_eq!(join(Hash::of(b"another key")).status, 409, "the name is taken");
+    for credential in [key.expose(), token.clone()] {
+        for path in ["/api/scheduled-tasks/", "/api/agents", "/api/secrets"] {
+            assert_eq!(api.with_token(&credential).send("GET", path, &[], None).status, 401, "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_job_with_lost_after_outlives_restarts_of_its_node() {
+    let (mut cluster, api, _) = fleet(0);
+    let job = CountingJob::new();
+    let task = with(script("backup", &manual(), &job.script("0.1", 1)), json!({ "lost_after": "5m" }));
+    let id = run(&api, &api.create_id(&task));
+    job.await_progress();
+    assert_eq!(cluster.terminate(1), Some(0));
+    job.await_progress();
+    cluster.restart(1);
+    cluster.await_ready();
+    cluster.kill(1);
+    job.await_progress();
+    cluster.restart(1);
+    cluster.await_ready();
+    job.release();
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
