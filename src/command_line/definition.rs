@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::client::Client;
 use super::completion::task_names;
 use super::failure::Failure;
+use super::host_options::HostOptions;
 use super::screen::note;
 use super::task_ref::TaskRef;
 use super::time_input::parse_upcoming_in;
@@ -93,6 +94,12 @@ pub(super) struct DefinitionOptions {
     /// The program to run, and its arguments
     #[arg(last = true, value_name = "PROGRAM", group = "action")]
     program: Vec<String>,
+    #[command(flatten)]
+    hosts: HostOptions,
+    /// How long an attempt may be out of contact with the cluster; `none` restores the default [default: 10m with
+    /// --on and --on-each]
+    #[arg(long, value_name = "DURATION", help_heading = "Where it runs")]
+    lost_after: Option<String>,
     /// Maximum number of attempts, including the first
     #[arg(long, value_name = "NUMBER")]
     retry: Option<u32>,
@@ -189,6 +196,7 @@ impl DefinitionOptions {
         }
         self.put_trigger(task, &after)?;
         self.put_action(task)?;
+        self.put_hosts(task)?;
         if let Some(attempts) = self.retry {
             task.within("retry", |retry| retry.set("max_attempts", &attempts));
         }
@@ -220,6 +228,21 @@ impl DefinitionOptions {
             task.within("labels", |labels| {
                 self.label.iter().for_each(|(name, value)| labels.set(name, value))
             });
+        }
+        Ok(())
+    }
+
+    fn put_hosts(&self, task: &mut Fields) -> Result<(), Failure> {
+        if let Some(selector) = self.hosts.selector()? {
+            let present = task.read("hosts").unwrap_or_default();
+            task.set("hosts", &self.hosts.document(&selector, present));
+        } else if self.hosts.is_given() {
+            task.0.remove("hosts");
+        }
+        match self.lost_after.as_deref() {
+            Some("none") => drop(task.0.remove("lost_after")),
+            Some(span) => task.set("lost_after", &span),
+            None => {}
         }
         Ok(())
     }
@@ -446,7 +469,8 @@ mod tests {
         task.set(part, present);
         options.put_trigger(&mut task, &options.after.iter().map(ToString::to_string).collect::<Vec<_>>())?;
         options.put_action(&mut task)?;
-        Ok(task.read(part).expect("there"))
+        options.put_hosts(&mut task)?;
+        Ok(task.read(part).unwrap_or_default())
     }
 
     #[track_caller]
@@ -497,6 +521,21 @@ mod tests {
         assert_eq!(cron, json!({ "type": "cron", "expression": "c", "timezone": "Asia/Tokyo" }));
         assert_eq!(changed("trigger", &cron, &["--rrule", "a", "--start", "s"]).expect("accepted"), rule);
         assert!(matches!(changed("trigger", &cron, &["--start", "s"]), Err(Failure::Usage(_))));
+    }
+
+    #[test]
+    fn hosts_and_lost_after_are_changed_kept_and_removed() {
+        let hosts = json!({ "match": {}, "names": ["a"], "run": "one", "if_offline": "skip" });
+        check("hosts", &hosts, &["--on", "b"], "names", json!(["b"]));
+        check("hosts", &hosts, &["--on-each", "a"], "run", json!("each"));
+        assert_eq!(changed("hosts", &hosts, &["--lost-after", "1m"]).expect("accepted"), hosts);
+        assert_eq!(changed("hosts", &hosts, &["--on", "none"]).expect("accepted"), Value::Null);
+        for (typed, expected) in [("1m", json!("1m")), ("none", Value::Null)] {
+            assert_eq!(
+                changed("lost_after", &json!("5s"), &["--lost-after", typed]).expect("accepted"),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{fs, io};
 use clap::{Args, Subcommand};
 use escapement_documents::import::{
     Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
-    convert_kubernetes, convert_systemd, validate_task,
+    convert_kubernetes, convert_kubernetes_to_containers, convert_systemd, validate_task,
 };
 use escapement_formats::text;
 use escapement_responses::received::Task;
@@ -33,6 +33,7 @@ const CRONTAB_EXAMPLES: &str = "Examples:
   crontab -l | escapement import crontab - > tasks.yaml      review it, then: escapement apply -f tasks.yaml
   escapement import crontab /etc/crontab --apply
   escapement import crontab /etc/cron.d --timezone Europe/Berlin --strict
+  escapement import crontab /etc --host web-1 --apply        the jobs run on the agent web-1
   escapement import crontab /etc --prefix web1- --label host=web1     all of cron's files in /etc
 
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
@@ -54,11 +55,20 @@ pub(super) enum ImportCommand {
         /// The input is an anacrontab; detected if the file has that name
         #[arg(long, group = "layout")]
         anacron: bool,
+        /// Run the jobs on the agent with this name, which also goes before every task's name
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
     },
     /// Import systemd timers, with their services
     Systemd(Source),
     /// Import Kubernetes CronJobs from YAML
-    Kubernetes(Source),
+    Kubernetes {
+        #[command(flatten)]
+        source: Source,
+        /// Produce container actions instead of `docker run` commands
+        #[arg(long)]
+        container: bool,
+    },
     /// Import Dkron jobs, as returned by GET /v1/jobs
     Dkron(Source),
 }
@@ -94,8 +104,16 @@ impl ImportCommand {
         match self {
             Self::Crontab { source, .. }
             | Self::Systemd(source)
-            | Self::Kubernetes(source)
+            | Self::Kubernetes { source, .. }
             | Self::Dkron(source) => source,
+        }
+    }
+
+    /// The agent that runs the imported jobs.
+    fn host(&self) -> Option<&str> {
+        match self {
+            Self::Crontab { host, .. } => host.as_deref(),
+            _ => None,
         }
     }
 
@@ -103,7 +121,7 @@ impl ImportCommand {
         match self {
             Self::Crontab { .. } => "crontab",
             Self::Systemd(_) => "systemd",
-            Self::Kubernetes(_) => "kubernetes",
+            Self::Kubernetes { .. } => "kubernetes",
             Self::Dkron(_) => "dkron",
         }
     }
@@ -142,7 +160,10 @@ impl ImportCommand {
                 }
                 Ok(conversion)
             }
-            Self::Kubernetes(_) => Ok(convert_documents(paths, zone, convert_kubernetes)),
+            Self::Kubernetes { container: true, .. } => {
+                Ok(convert_documents(paths, zone, convert_kubernetes_to_containers))
+            }
+            Self::Kubernetes { .. } => Ok(convert_documents(paths, zone, convert_kubernetes)),
             Self::Dkron(_) => Ok(convert_documents(paths, zone, convert_dkron)),
         }
     }
@@ -150,21 +171,28 @@ impl ImportCommand {
     pub(super) fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let source = self.source();
         let zone = source.timezone.as_deref().unwrap_or(screen.zone.name());
-        let prefix = source.prefix.as_deref().unwrap_or_default();
-        source.check_options(zone, prefix)?;
+        // A later import recognizes its tasks by their prefix, so equal jobs of different hosts stay apart.
+        let host_prefix = self.host().map(|host| format!("{host}-")).unwrap_or_default();
+        let prefix = &format!("{}{host_prefix}", source.prefix.as_deref().unwrap_or_default());
+        source.check_options(zone, prefix, self.host())?;
         let mut conversion = self.convert(zone)?;
         conversion.add_prefix(prefix);
         for task in &mut conversion.tasks {
             source.add_labels(&mut task.definition);
+            bind_to(self.host(), &mut task.definition);
         }
         conversion.remove_invalid(system::now());
         if !source.apply {
             conversion.check_predecessors(None);
         }
-        if matches!(self, Self::Kubernetes(_)) && !conversion.tasks.is_empty() {
-            note(
-                "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow",
-            );
+        if let Self::Kubernetes { container, .. } = self
+            && !conversion.tasks.is_empty()
+        {
+            note(if container {
+                "note: list the tasks' images in execution.container_images, and their mounts in execution.container_mounts"
+            } else {
+                "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow"
+            });
         }
         source.report_notes(&mut conversion)?;
         if conversion.tasks.is_empty() {
@@ -173,7 +201,8 @@ impl ImportCommand {
         if !source.apply {
             let users = Vec::from_iter(conversion.users()).join(", ");
             if !users.is_empty() {
-                note(&visible(&format!("note: execution.process_users must allow these users: {users}")));
+                let setting = self.host().map_or("execution.process_users", |_| "the agent");
+                note(&visible(&format!("note: {setting} must allow these users: {users}")));
             }
             let tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
             return print_document(&tasks, &conversion.notifications, screen);
@@ -198,6 +227,13 @@ impl ImportCommand {
     }
 }
 
+/// Binds a job to its host. As under cron, it does not run while the host is down, nor afterwards.
+fn bind_to(host: Option<&str>, task: &mut Value) {
+    if let Some(host) = host {
+        task["hosts"] = json!({ "names": [host], "if_offline": "skip" });
+    }
+}
+
 /// All tasks are listed, because the task of a cron job may have any name.
 async fn present_tasks(client: &Client) -> Result<Vec<Value>, Failure> {
     let tasks: Vec<WithJson<Task>> = client.fetch_all(&Request::get(["api", "scheduled-tasks", ""])).await?;
@@ -219,14 +255,16 @@ impl Source {
     }
 
     /// Rejects options that would invalidate every task, with one error instead of a note for each job.
-    fn check_options(&self, zone: &str, prefix: &str) -> Result<(), Failure> {
+    fn check_options(&self, zone: &str, prefix: &str, host: Option<&str>) -> Result<(), Failure> {
         let mut task = json!({
             "name": format!("{prefix}job"),
             "trigger": { "type": "cron", "expression": "@daily", "timezone": zone },
             "action": { "type": "process", "shell": "true" },
         });
         self.add_labels(&mut task);
+        bind_to(host, &mut task);
         validate_task(&task, system::now()).map_err(|reason| {
+            let reason = reason.replace("/hosts/names/0:", "--host:");
             let reason = reason.replace("/trigger/timezone:", "--timezone:").replace("/name:", "--prefix:");
             Failure::stopped(visible(&reason.replace("/labels/", "--label ").replace("/labels:", "--label:")))
         })

@@ -35,7 +35,8 @@ const TASK_LOGS_EXAMPLES: &str = "\
 Examples:
   escapement logs nightly
   escapement logs nightly --follow
-  escapement logs release --step test      one step of a workflow";
+  escapement logs release --step test      one step of a workflow
+  escapement logs patch --host web-1       one host of a task that runs on each host";
 
 /// Number of recent executions searched for the latest one that started.
 const RECENT_EXECUTIONS: u32 = 100;
@@ -65,6 +66,9 @@ pub(super) struct LogsOptions {
     /// Only this step of a workflow
     #[arg(long, value_name = "STEP")]
     step: Option<String>,
+    /// Only the output from this host
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
 }
 
 /// Print the output of a task's latest execution, or of the execution with this id
@@ -83,20 +87,23 @@ pub(super) struct TaskLogsOptions {
     /// Only this step of a workflow
     #[arg(long, value_name = "STEP")]
     step: Option<String>,
+    /// Only the output from this host
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
 }
 
 impl TaskLogsOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { named, attempt, follow, step } = self;
-        let execution = ExecutionName { id: find(named, client).await? };
-        LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone() }
+        let Self { named, attempt, follow, step, host } = self;
+        let execution = ExecutionName { id: find(named, host.as_deref(), client).await? };
+        LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone(), host: host.clone() }
             .run(client, screen)
             .await
     }
 }
 
-/// Resolves an execution id, or a task to its latest started execution.
-async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> {
+/// Resolves an execution id, or a task to its latest started execution, which ran on `host` unless it has steps.
+async fn find(named: &TaskRef, host: Option<&str>, client: &Client) -> Result<ExecutionId, Failure> {
     if let Ok(id) = named.to_string().parse::<ExecutionId>()
         && client.execute(&Request::get(ExecutionName { id }.path(&[]))).await.is_ok()
     {
@@ -107,7 +114,12 @@ async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> 
         .query("task_id", Some(task))
         .query("limit", Some(RECENT_EXECUTIONS));
     let found: List<Execution> = client.fetch(&request).await?;
-    let begun = found.items.iter().find(|execution| execution.attempt > 0);
+    let mut started = found.items.iter().filter(|execution| execution.attempt > 0);
+    let latest = started.clone().next();
+    let is_wanted = |execution: &&Execution| {
+        execution.is_workflow || host.is_none_or(|host| attempts_on(execution, host).next().is_some())
+    };
+    let begun = started.find(is_wanted).or(latest);
     let id = begun.and_then(|execution| execution.id.parse().ok());
     if id.is_none() && client.execute(&Request::get(["api", "monitors", &task.to_string()])).await.is_ok() {
         return Err(Failure::stopped(format!("monitor `{named}` has no recent run"))
@@ -122,10 +134,23 @@ async fn find(named: &TaskRef, client: &Client) -> Result<ExecutionId, Failure> 
     })
 }
 
+/// The numbers of an execution's attempts on a host.
+fn attempts_on<'a>(execution: &'a Execution, host: &'a str) -> impl Iterator<Item = u32> + 'a {
+    let attempts = execution.attempts.iter().filter(move |attempt| attempt.host.as_deref() == Some(host));
+    attempts.map(|attempt| attempt.number)
+}
+
+/// Whether a piece of an execution's output is from a host. Later attempts may have run elsewhere.
+fn is_from(host: Option<&str>, execution: &Execution, piece: &LogLine) -> bool {
+    let attempt = execution.attempts.iter().find(|attempt| attempt.number == piece.attempt);
+    let source = attempt.map_or(&execution.host, |attempt| &attempt.host);
+    host.is_none_or(|host| source.as_deref() == Some(host))
+}
+
 impl LogsOptions {
     /// Prints all output of an execution until it ends.
     pub(super) fn following(id: ExecutionId) -> Self {
-        Self { execution: ExecutionName { id }, attempt: None, follow: true, step: None }
+        Self { execution: ExecutionName { id }, attempt: None, follow: true, step: None, host: None }
     }
 
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -138,8 +163,10 @@ impl LogsOptions {
 
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let execution: Execution = client.fetch(&Request::get(self.execution.path(&[]))).await?;
+        let host = self.host.as_deref();
         if execution.is_workflow {
-            let steps = StepLogs { run: &execution.id, step: self.step.as_deref(), round: self.attempt };
+            let steps =
+                StepLogs { run: &execution.id, step: self.step.as_deref(), round: self.attempt, host };
             return if self.follow {
                 steps.follow(client, printer).await
             } else {
@@ -152,8 +179,16 @@ impl LogsOptions {
                 execution.id
             )));
         }
+        if let Some(host) = host.filter(|host| attempts_on(&execution, host).next().is_none()) {
+            return Err(Failure::stopped(format!(
+                "--host: execution {} did not run on `{host}`",
+                execution.id
+            )));
+        }
         let output = ExecutionOutput { execution: &execution.id, attempt: self.attempt };
-        let show = |piece| printer.show(piece, None);
+        let show = |piece: WithJson<LogLine>| {
+            if is_from(host, &execution, &piece) { printer.show(piece, None) } else { Ok(()) }
+        };
         if self.follow { output.follow(client, show).await } else { output.read(client, show).await }
     }
 }
@@ -248,6 +283,7 @@ impl Printer<'_, '_> {
             fields.insert("execution_id".into(), json!(step.id));
             fields.insert("step".into(), json!(step.step));
             fields.insert("matrix".into(), json!(step.matrix));
+            fields.extend(step.host.as_ref().map(|host| ("host".to_owned(), json!(host))));
         }
         match (self.screen.output, &mut self.renderer) {
             (Output::Json, _) => self.screen.line(&piece.json.to_string()),

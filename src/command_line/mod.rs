@@ -7,6 +7,7 @@
 //! and 2 for a usage error; standard output carries only the result. Does not contain: task and schedule
 //! rules, which are in the domain crate.
 
+mod agent;
 mod alert;
 mod apply;
 mod apply_order;
@@ -34,6 +35,8 @@ mod document;
 mod editing;
 mod event_stream;
 mod events;
+mod exec;
+mod exec_program;
 mod execution;
 mod explanation;
 mod export;
@@ -45,6 +48,7 @@ mod forecast;
 mod format;
 mod help;
 mod hook;
+mod host_options;
 mod import;
 mod key_rotation;
 mod legal_hold;
@@ -171,6 +175,9 @@ enum Command {
     Token(token::TokenCommand),
     #[command(flatten)]
     OfNode(NodeCommand),
+    /// Run an agent on this host, and manage agents
+    #[command(subcommand)]
+    Agent(agent::AgentCommand),
     /// Monitor jobs that run elsewhere and report by pings
     #[command(subcommand)]
     Monitor(monitor::MonitorCommand),
@@ -204,6 +211,9 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let program = arguments.next();
     if arguments.peek().is_some_and(|first| first == escapement_executor::LAUNCH_PROCESS) {
         return escapement_executor::launch_process(arguments.skip(1));
+    }
+    if arguments.peek().is_some_and(|first| first == crate::agent::SUPERVISE_ATTEMPT) {
+        return crate::agent::supervise_attempt();
     }
     completion::complete_if_requested();
     let mut typed: Vec<OsString> = program.into_iter().chain(arguments).collect();
@@ -300,6 +310,7 @@ impl Command {
             Self::OfNode(command) => with_client(connection, async |client| {
                 synonyms::disambiguate(command, &client).await?.run(&client, screen).await
             }),
+            Self::Agent(command) => command.run(connection, screen),
             Self::Monitor(command) => command.run(connection, screen),
             Self::Import(command) => command.run(connection, screen),
             Self::Schedule(command) => command.run(connection, screen),

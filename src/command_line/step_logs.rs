@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use escapement_domain::task::definition::Definition;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use escapement_responses::workflows::run::Run;
@@ -32,6 +33,8 @@ pub(super) struct StepLogs<'a> {
     pub(super) step: Option<&'a str>,
     /// Only this attempt of the run.
     pub(super) round: Option<NonZeroU32>,
+    /// Only the executions on this host.
+    pub(super) host: Option<&'a str>,
 }
 
 impl StepLogs<'_> {
@@ -39,7 +42,8 @@ impl StepLogs<'_> {
     pub(super) async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let steps = self.started(client).await?;
         if steps.is_empty() {
-            return self.check_step(client).await;
+            self.check_step(client).await?;
+            return self.explain_host(client).await;
         }
         for step in &steps {
             let output = ExecutionOutput { execution: &step.id, attempt: None };
@@ -79,7 +83,7 @@ impl StepLogs<'_> {
                 tokio::select! {
                     Some(ended) = streams.next() => ended?,
                     () = &mut pause, if !has_ended => break,
-                    else => return Ok(()),
+                    else => return if seen.is_empty() { self.explain_host(client).await } else { Ok(()) },
                 }
             }
         }
@@ -90,6 +94,7 @@ impl StepLogs<'_> {
         let is_selected = |execution: &Execution| {
             execution.step.as_deref().is_some_and(|name| self.step.is_none_or(|only| only == name))
                 && self.round.is_none_or(|only| execution.round == Some(only.get()))
+                && self.host.is_none_or(|only| execution.host.as_deref() == Some(only))
                 && execution.attempt > 0
         };
         let mut steps = Vec::new();
@@ -105,6 +110,19 @@ impl StepLogs<'_> {
                 return Ok(steps);
             }
         }
+    }
+
+    /// Fails with the reason why the selected host, if any, has no output.
+    async fn explain_host(&self, client: &Client) -> Result<(), Failure> {
+        let Some(host) = self.host else { return Ok(()) };
+        let request = Request::get(["api", "executions", ""]).query("run_id", Some(self.run));
+        let all: Vec<Execution> = client.fetch_all(&request).await?;
+        let own =
+            all.iter().find(|execution| execution.attempt == 0 && execution.host.as_deref() == Some(host));
+        let why = own.and_then(|own| own.waiting_for.as_ref().or(own.reason.as_ref()));
+        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+        Err(Failure::stopped(format!("--host: nothing has run on `{host}`{why}"))
+            .advise(format!("`escapement run show {}` shows the run's hosts", self.run)))
     }
 
     /// Fails if the run has no step of the selected name.
@@ -127,8 +145,12 @@ fn is_open(execution: &Execution) -> bool {
     [Status::Queued, Status::Running, Status::Retrying].into_iter().any(|open| execution.status == open)
 }
 
-/// A step's name with its matrix item, such as `test env=dev`.
+/// A step's name with its matrix item, such as `test env=dev`; only the host for a task that runs on each host.
 pub(super) fn label(step: &Execution) -> String {
     let name = step.step.clone().unwrap_or_default();
-    step.matrix.as_deref().map_or_else(|| name.clone(), |item| format!("{name} {}", item_label(item.get())))
+    let Some(item) = step.matrix.as_deref().map(|item| item_label(item.get())) else { return name };
+    match &step.host {
+        Some(host) if name == Definition::HOSTS_STEP && item == format!("host={host}") => host.clone(),
+        _ => format!("{name} {item}"),
+    }
 }

@@ -23,10 +23,10 @@ use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Consecutive failed polls that are tolerated, so that waiting survives the restart of a node.
-const FAILED_POLLS_MAX: u32 = 60;
+pub(super) const FAILED_POLLS_MAX: u32 = 60;
 
 /// The options of `task run`.
 #[derive(Debug, Args)]
@@ -189,11 +189,11 @@ fn announce(started: &ApiResponse) -> Result<(), Failure> {
     Ok(())
 }
 
-fn has_ended(execution: &Execution) -> bool {
+pub(super) fn has_ended(execution: &Execution) -> bool {
     execution.finished_at.is_some() || execution.status == Status::Skipped
 }
 
-fn is_transient(failure: &Failure) -> bool {
+pub(super) fn is_transient(failure: &Failure) -> bool {
     match failure {
         Failure::Unreachable { .. } | Failure::NoResponse { .. } => true,
         Failure::Refused(problem) => problem.status == 429 || problem.status >= 500,

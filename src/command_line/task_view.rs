@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
@@ -150,6 +151,9 @@ pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     for (name, step) in &steps {
         sheet.line("step", format!("{name} {}", json_text(step)));
     }
+    let minimal = minimal_fields(&json!({ "hosts": definition.hosts }), &json!({ "hosts": null }));
+    sheet.line("hosts", or_empty(&minimal.get("hosts")));
+    sheet.line("lost after", or_empty(&definition.lost_after));
     sheet.line("timeout", &definition.timeout);
     sheet.line("deadline", or_empty(&definition.deadline));
     sheet.line("retry", json_text(&definition.retry));

@@ -39,6 +39,8 @@ pub struct TaskFields {
     pub parameters: BTreeMap<String, Value>,
     pub action: Value,
     pub inputs: BTreeMap<String, String>,
+    pub hosts: Option<Value>,
+    pub lost_after: Option<String>,
     pub timeout: String,
     pub queue_timeout: Option<String>,
     pub deadline: Option<String>,

@@ -33,6 +33,7 @@ fn minimal(name: &str) -> Value {
         "manual" => json!({ "type": name }),
         "http" => json!({ "type": name, "url": "https://runner.example/" }),
         "process" => json!({ "type": name, "program": "/usr/bin/true" }),
+        "container" => json!({ "type": name, "image": "docker.io/library/alpine:3.20" }),
         "queue" => json!({ "type": name, "queue": "suites" }),
         "builtin" => json!({ "type": name, "operation": "noop" }),
         "workflow" => json!({ "type": name, "steps": { "NAME": { "approval": {} } } }),
@@ -162,7 +163,7 @@ impl<'a> Section<'a> {
                     .render(definitions);
             }
             // These have the same fields in a step as in a task.
-            if self.pointer == STEP && ["action", "retry"].contains(&field.as_str()) {
+            if self.pointer == STEP && ["action", "hosts", "retry"].contains(&field.as_str()) {
                 continue;
             }
             for object in alternatives(schema, definitions) {

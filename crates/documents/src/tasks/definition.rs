@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::agent::Hosts;
 use escapement_domain::codec;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::limits::{
@@ -20,6 +21,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
+use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::trigger::{self, Trigger};
@@ -56,6 +58,12 @@ request_body! {
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]
         inputs: BTreeMap<String, String> = optional(inputs::read) or BTreeMap::new(),
+        /// The agents or labelled nodes that run the action. In a workflow, the default of its `http`, `process`
+        /// and `container` steps. Default: any node.
+        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read),
+        /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
+        /// attempt outlive the restart of its node. Default: `10m` with `hosts`.
+        lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
         /// How long one attempt may take. Default: `5m`.
         timeout: Span as String = optional(read::span(Span(1)..=TIMEOUT_MAX)) or Definition::TIMEOUT,
         /// How long an execution may take in total, from its fire to its end. Default: unlimited.
@@ -127,6 +135,8 @@ impl TaskDefinition {
             parameters: definition.parameters,
             action: definition.action,
             inputs: definition.inputs,
+            hosts: definition.hosts,
+            lost_after: definition.lost_after,
             timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
@@ -159,6 +169,8 @@ impl TaskDefinition {
             trigger: self.trigger,
             action: self.action,
             inputs: self.inputs,
+            hosts: self.hosts,
+            lost_after: self.lost_after,
             timeout: self.timeout,
             execution_timeout: self.execution_timeout,
             queue_timeout: self.queue_timeout,
@@ -207,7 +219,7 @@ pub(super) fn read(
     task_names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<ValidatedTask> {
-    let body = TaskDefinition::read(field, context, task_names, errors)?;
+    let body = TaskDefinition::read(field, &hosts::context_of(field, context), task_names, errors)?;
     let state = match body.state {
         Some(Phase::Active) => Some(RequestedState::Active),
         Some(Phase::Paused) => Some(RequestedState::Paused),
@@ -218,6 +230,7 @@ pub(super) fn read(
     if errors.is_empty() {
         super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
         super::step_references::check(&mut definition, field, task_names, errors);
+        hosts::check(&definition, field, errors);
         parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);

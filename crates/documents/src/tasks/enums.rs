@@ -66,6 +66,10 @@ in_documents! {
     pub(crate) AfterCondition(trigger::AfterCondition);
     /// Which outcomes of the steps that it needs make a step run.
     pub(crate) StepWhen(escapement_domain::workflow::When);
+    /// On how many of the matching hosts an action runs.
+    pub(crate) RunOn(escapement_domain::agent::RunOn);
+    /// What happens to an execution whose host is offline, drained or unknown.
+    pub(crate) IfOffline(escapement_domain::agent::IfOffline);
 }
 
 fn schema_of<T: Words>(description: &str) -> RefOr<Schema> {

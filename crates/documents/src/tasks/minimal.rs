@@ -7,7 +7,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Approval, Step, StepWork};
 use serde_json::{Map, Value, json};
 
-use super::{READ_ONLY, TaskDefinition, step_order};
+use super::{READ_ONLY, TaskDefinition, hosts, step_order};
 
 /// A task document with all default values.
 pub fn defaults() -> Value {
@@ -29,6 +29,7 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     if let Some(retry) = fields.get_mut("retry").and_then(Value::as_object_mut) {
         retry.retain(|name, value| name != "max_losses" || *value != Definition::MAX_LOSSES);
     }
+    fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
     fields.get_mut("trigger").into_iter().for_each(shorten);
     fields.get_mut("action").into_iter().for_each(shorten);
     if let Some(mut steps) =
@@ -68,6 +69,7 @@ fn shorten_step(step: &mut Value) {
     let default_values = json!({ "needs": [], "when": "succeeded", "if": {}, "matrix": {}, "resources": {} });
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
     fields.get_mut("action").into_iter().for_each(shorten);
+    fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
     if let Some(approval) = fields.get_mut("approval").and_then(Value::as_object_mut) {
         approval.retain(|_, value| !value.is_null() && *value != false);
     }
@@ -94,7 +96,8 @@ fn shorten(part: &mut Value) {
         fields.insert("shell".into(), line);
     }
     let default_values = json!({ "completion": "response", "condition": "all_succeeded", "dst": { "gap": "cron", "fold": "cron" },
-                        "env": {}, "limits": {}, "headers": {}, "filter": {}, "args": [] });
+                        "env": {}, "limits": {}, "headers": {}, "filter": {}, "args": [],
+                        "command": [], "mounts": [], "pull": "missing" });
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
 }
 

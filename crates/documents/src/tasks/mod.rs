@@ -7,8 +7,10 @@
 //! replicated state, such as which calendars exist.
 
 mod action;
+mod container;
 mod definition;
 mod enums;
+mod hosts;
 mod http_call;
 mod inputs;
 mod minimal;

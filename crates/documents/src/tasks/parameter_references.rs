@@ -13,7 +13,8 @@ use serde_json::Value;
 use super::parameter_commands;
 
 /// The fields of actions in which references are substituted.
-const SUBSTITUTED: [&str; 8] = ["url", "headers", "body", "args", "env", "stdin", "payload", "parameters"];
+const SUBSTITUTED: [&str; 10] =
+    ["url", "headers", "body", "args", "env", "stdin", "payload", "parameters", "command", "entrypoint"];
 
 /// The names that an action may refer to.
 pub(super) struct ReferenceScope<'a> {
@@ -65,6 +66,7 @@ pub(super) fn check_references(
              write the host out",
         ),
         Action::Process(process) => parameter_commands::check(process, pointer, errors),
+        Action::Container(container, _) => parameter_commands::check_container(container, pointer, errors),
         _ => {}
     }
 }
@@ -116,7 +118,8 @@ impl ReferenceScope<'_> {
                 known(name, &names, "the task has no parameter")
             }
             ["matrix", ..] if self.axes.is_empty() => {
-                Err("only a step with a `matrix` has these values".into())
+                Err("only a step with a `matrix` has these values; `hosts.run: each` provides `matrix.host`"
+                    .into())
             }
             ["matrix", name, ..] => known(name, &self.axes, "the matrix has no axis"),
             ["steps", name, "status"] | ["steps", name, "result", ..] => {

@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use super::hosts::HOST_AXIS;
 use super::parameter_references::{ReferenceScope, check_references};
 use super::{TaskNames, predecessors, step_order, steps_pointer};
 
@@ -143,8 +144,10 @@ pub(super) fn check(
     }
     let (parameters, steps) = (&definition.parameters, definition.action.steps());
     if steps.is_empty() {
-        if !parameters.is_empty() {
-            let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new() };
+        let on_each_host = definition.has_steps();
+        if !parameters.is_empty() || on_each_host {
+            let axes = Vec::from_iter(on_each_host.then_some(HOST_AXIS));
+            let scope = ReferenceScope { parameters, axes, ancestors: Vec::new() };
             check_references(&definition.action, &scope, &task.pointer_to("action"), errors);
         }
         return;
@@ -152,9 +155,10 @@ pub(super) fn check(
     let all = format!("{}{}", task.pointer, steps_pointer(task.node));
     let ancestors = step_order::ancestors(steps);
     for (step, action) in steps.iter().filter_map(|step| Some((step, step.action()?))) {
+        let host = definition.hosts_of(step).filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
         let scope = ReferenceScope {
             parameters,
-            axes: step.matrix.keys().map(String::as_str).collect(),
+            axes: step.matrix.keys().map(String::as_str).chain(host).collect(),
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
         };
         check_references(action, &scope, &format!("{all}/{}/action", step.name), errors);

@@ -41,6 +41,8 @@ pub enum ProgramsOffered {
     Any,
     /// Those that at least one worker runs; no programs if it is empty.
     Listed(BTreeSet<Arc<str>>),
+    /// The action has `hosts`, whose own configuration decides on programs and users.
+    ByHosts,
 }
 
 impl ProgramsOffered {
@@ -121,10 +123,14 @@ fn directory(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String>
     None
 }
 
-/// Reads the user that the program runs as. Placement ignores users, so this node's list decides.
+/// Reads the user that the program runs as. Placement ignores users, so this node's list decides,
+/// unless the action has `hosts`.
 fn user(field: &Field<'_>, context: &ValidationContext<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let names = |text: &str| ProgramUser::any(text).is_some();
     let user = field.text(1..=USER_BYTES_MAX, names, " that name a user, or `UID:GID`", errors)?;
+    if *context.programs == ProgramsOffered::ByHosts {
+        return Some(user);
+    }
     match context.rules.users.choose(context.tenant, Some(&user)) {
         Ok(_) => Some(user),
         Err(detail) => {
@@ -204,7 +210,7 @@ fn no_nul(text: &str) -> bool {
     !text.contains('\0')
 }
 
-fn arguments(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
+pub(super) fn arguments(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
     let elements = field.elements_up_to(ARGUMENTS_MAX, "arguments", errors)?;
     let text = |field: &Field<'_>, errors: &mut ValidationErrors| {
         field.text(0..=ARGUMENT_BYTES_MAX, no_nul, " without NUL", errors)
@@ -212,7 +218,7 @@ fn arguments(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Str
     Some(elements.iter().filter_map(|element| text(element, errors)).collect())
 }
 
-fn environment(
+pub(super) fn environment(
     field: &Field<'_>,
     denied: &EnvDeny,
     errors: &mut ValidationErrors,

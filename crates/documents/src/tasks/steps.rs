@@ -22,6 +22,7 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::StepWhen;
+use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
 use super::{ValidationContext, inputs, names, step_order};
 
@@ -61,6 +62,9 @@ pub(crate) struct WorkflowStep {
     /// Shares of pools that the step, or each item of its matrix, holds while it runs.
     #[serde(default)]
     resources: BTreeMap<String, u32>,
+    /// The hosts that run its action. Default: those of the task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hosts: Option<TaskHosts>,
     /// What it does: any action except a workflow.
     #[schema(no_recursion)]
     action: Option<Action>,
@@ -112,6 +116,7 @@ impl From<domain::Step> for WorkflowStep {
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
             resources: step.resources,
+            hosts: step.hosts.as_deref().map(Into::into),
             action,
             approval,
         }
@@ -200,7 +205,8 @@ fn step(
     let timeout = fields.read("timeout", errors, read::span(Span(1)..=TIMEOUT_MAX));
     let retry = fields.read("retry", errors, Retry::read);
     let resources = fields.read("resources", errors, names::resources).unwrap_or_default();
-    let work = work(field, &mut fields, context, errors);
+    let hosts = fields.read("hosts", errors, hosts::read);
+    let work = work(field, &mut fields, &hosts::context_of(field, context), errors);
     fields.finish("a step", errors);
     let step = domain::Step {
         name: name.to_owned(),
@@ -215,6 +221,7 @@ fn step(
         max_losses: retry.as_ref().and_then(Retry::stored_max_losses),
         retry_on: retry.and_then(|retry| retry.retry_on),
         resources,
+        hosts,
     };
     check_approval(&step, field, errors);
     Some(step)

@@ -1,6 +1,8 @@
 //! Validation errors, with their pointers and messages.
 
+mod containers;
 mod events;
+mod hosts;
 mod parameters;
 mod programs;
 mod workflows;

@@ -25,7 +25,9 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
     };
     let expression = expression.map(|detail| format!("/trigger/expression: {detail}"));
     let program = placed_actions(&definition.action).filter_map(|(place, action)| match action {
-        Action::Process(program) => of_program(program, &place, tenant, rules),
+        Action::Process(program) if !has_hosts(definition, &place) => {
+            of_program(program, &place, tenant, rules)
+        }
         _ => None,
     });
     let losses = (definition.max_losses.is_some_and(|most| most > 1) && definition.delivery == Delivery::AtMostOnce)
@@ -39,6 +41,13 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
         .chain(of_monitor(definition))
         .chain(of_inputs(definition))
         .collect()
+}
+
+/// Whether the action at a JSON Pointer runs on chosen hosts, where this node's rules do not apply.
+fn has_hosts(definition: &Definition, place: &str) -> bool {
+    let name = place.strip_prefix("/action/steps/").and_then(|rest| rest.strip_suffix("/action"));
+    let mut steps = definition.action.steps().iter();
+    definition.hosts.is_some() || steps.any(|step| step.hosts.is_some() && Some(step.name.as_str()) == name)
 }
 
 /// Warns of sources that no cause has, which are usually misspelt.

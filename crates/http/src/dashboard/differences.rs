@@ -11,7 +11,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 24] = [
+const FIELD_LABELS: [(&str, &str); 32] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
@@ -34,6 +34,14 @@ const FIELD_LABELS: [(&str, &str); 24] = [
     ("/end_at", "Not after"),
     ("/max_runs", "Maximum executions"),
     ("/max_concurrent", "Maximum concurrent executions"),
+    ("/hosts/match/", "Host label "),
+    ("/hosts/names", "Host names"),
+    ("/hosts/run", "Run on"),
+    ("/hosts/batch", "Batches of hosts"),
+    ("/hosts/stop_after_failures", "Stop after failed hosts"),
+    ("/hosts/if_offline", "If a host is offline"),
+    ("/hosts/wait", "Wait for a host"),
+    ("/lost_after", "Lost after"),
     ("/labels/", "Label "),
     ("/resources/", "Share of pool "),
 ];
@@ -90,6 +98,7 @@ fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Di
 /// Collects every non-object value under its JSON pointer.
 fn collect_leaves(value: &Value, pointer: String, into: &mut BTreeMap<String, String>) {
     let text = match value {
+        Value::Object(fields) if fields.is_empty() && pointer.ends_with("/hosts") => "any agent".to_owned(),
         Value::Object(fields) if !is_opaque(&pointer) => {
             fields.iter().for_each(|(name, value)| collect_leaves(value, format!("{pointer}/{name}"), into));
             return;

@@ -25,7 +25,7 @@ async fn a_task_is_returned_in_the_documented_shape() {
     let task = reply.expect(201);
     assert_eq!(reply.header("location"), Some(path_of(&task).as_str()));
     assert_eq!(reply.header("etag"), Some("\"1\""));
-    let expected = json!({
+    let mut expected = json!({
         "id": task["id"], "tenant": "acme", "owner": "ada", "version": 1,
         "name": "nightly-regression", "description": "", "kind": "test_execution",
         "trigger": { "type": "cron", "expression": "0 2 * * 1-5", "timezone": "Europe/Berlin",
@@ -43,6 +43,9 @@ async fn a_task_is_returned_in_the_documented_shape() {
         "pause_after_failures": null, "notify": [], "state": "active", "pause_reason": null, "paused_until": null, "failures_in_a_row": 0, "created_at": NOW.to_string(), "updated_at": NOW.to_string(),
         "next_fire_at": "2026-03-02T01:00:00.000Z", "last_execution": null
     });
+    // More fields would exceed the recursion limit of `json!`.
+    expected["hosts"] = json!(null);
+    expected["lost_after"] = json!(null);
     assert_eq!(task, expected);
     assert_eq!(api.get(&path_of(&task)).await.expect(200), expected);
     assert!(text(&task, "id").parse::<uuid::Uuid>().is_ok_and(|id| id.get_version_num() == 7));

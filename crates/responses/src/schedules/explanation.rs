@@ -55,7 +55,8 @@ pub struct Explanation {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Wait {
     /// `instant`, `due`, `trigger`, `suppressed`, `paused`, `finished`, `no_worker` or `owner_disabled`; for
-    /// an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`.
+    /// an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
+    /// `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
     pub reason: String,
     /// A human-readable description.
     pub detail: String,

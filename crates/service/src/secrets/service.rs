@@ -24,6 +24,7 @@ use crate::access::input::secret_name;
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::tasks::authorship;
+use crate::tasks::hosts::host_warnings;
 use crate::tasks::redaction::{plaintext_warnings, texts};
 
 /// The format version that introduced secrets, API keys and notifications.
@@ -180,6 +181,7 @@ impl SecretService<'_> {
     pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
         let mut found = warnings(definition, caller.tenant(), &self.process_rules.get());
         found.extend(plaintext_warnings(&definition.action));
+        found.extend(self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica)));
         let most = found.len() + MISSING_SECRET_WARNINGS_MAX;
         for (pointer, text) in texts(&definition.action) {
             for name in secrets_named(text) {
@@ -194,7 +196,7 @@ impl SecretService<'_> {
             if let Action::Queue { payload: Some(payload), .. } = action
                 && !references(payload).is_empty()
             {
-                found.push(format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http and process actions"));
+                found.push(format!("{place}/payload: external workers receive this unchanged: secrets are only substituted in http, process and container actions"));
             }
         }
         for (place, name) in definition.notify.iter().enumerate() {

@@ -13,6 +13,8 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
 use escapement_domain::workflow::Plan;
 
+use super::hosts::obstacle;
+
 /// Maximum open executions listed per task.
 const EXECUTIONS_MAX: usize = 100;
 const WAITING_FOR_APPROVAL: &str = "waiting for an approval";
@@ -46,28 +48,32 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
     };
     let open = task.activity.open.iter().flat_map(with_steps).filter_map(|id| replica.execution(id));
     waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica)));
-    if task.activity.open.is_empty()
-        && task.phase() != Phase::Finished
-        && let Some(missing) = missing_offer(task, replica)
-    {
-        let offer = offer(&missing);
-        waits.push(Wait::of_task("no_worker", format!("no worker offers {offer}: an execution would wait")));
+    if task.activity.open.is_empty() && task.phase() != Phase::Finished {
+        waits.extend(missing_offer(task, replica));
     }
     waits
 }
 
-/// The first requirement of a task, or of its steps, that no worker satisfies.
-fn missing_offer(task: &Task, replica: &Replica) -> Option<Requirement> {
+/// The first requirement of a task, or of its steps, that no worker or host satisfies.
+fn missing_offer(task: &Task, replica: &Replica) -> Option<Wait> {
     let requirements = if task.rules.is_workflow() {
         let steps = Plan::of_sealed(&task.definition).steps;
         steps.iter().map(|step| step.rules.requirement.clone()).collect()
     } else {
         vec![task.rules.requirement.clone()]
     };
-    requirements.into_iter().find(|requirement| match requirement {
+    requirements.iter().find_map(|requirement| match requirement {
         // External workers do not register, so assume that one will come.
-        Requirement::Queue(_) | Requirement::Approval { .. } | Requirement::Workflow { .. } => false,
-        _ => !replica.workers().values().any(|worker| worker.offers.satisfies(requirement)),
+        Requirement::Queue(_) | Requirement::Approval { .. } | Requirement::Workflow { .. } => None,
+        Requirement::Host(needs, _) if needs.selector.is_some() => {
+            let (reason, detail) = obstacle(task.tenant, needs, replica)?;
+            Some(Wait::of_task(reason, format!("{detail}: an execution could not start now")))
+        }
+        _ if replica.workers().values().any(|worker| worker.offers.satisfies(requirement.work())) => None,
+        _ => {
+            let detail = format!("no worker offers {}: an execution would wait", offer(requirement));
+            Some(Wait::of_task("no_worker", detail))
+        }
     })
 }
 
@@ -146,7 +152,12 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
 pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, String) {
     let requirement = &open.rules.requirement;
     let offer = offer(requirement);
+    let for_host = |needs| match obstacle(open.tenant, needs, replica) {
+        Some((reason, detail)) => (reason, format!("waiting for a host: {detail}")),
+        None => ("queued", "waiting to be assigned to a host".to_owned()),
+    };
     match replica.queue().waits_for(open) {
+        Some(WaitsFor::Worker) if let Some(needs) = requirement.host() => for_host(needs),
         Some(WaitsFor::Worker) if let Requirement::Queue(queue) = requirement => {
             ("queue", format!("waiting for a worker to lease it from the queue {queue}"))
         }
@@ -180,6 +191,7 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
             let (reason, name) = gate_name(&gate);
             (reason, format!("waiting for {name}"))
         }
+        _ if let Some(needs) = requirement.host() => for_host(needs),
         _ if open.rules.is_workflow() => ("queued", "waiting for its turn to start".into()),
         _ => {
             let mut fit = replica.workers().values().filter(|worker| worker.offers.satisfies(requirement));
@@ -212,12 +224,15 @@ fn gate_name(gate: &ConcurrencyLimit) -> (&'static str, String) {
     }
 }
 
-fn offer(requirement: &Requirement) -> String {
+/// Names the capability that a requirement needs.
+pub(super) fn offer(requirement: &Requirement) -> String {
     match requirement {
         Requirement::Builtin => "built-in operations".into(),
         Requirement::Http => "HTTP calls".into(),
         Requirement::Process(program) => format!("the program {program}"),
         Requirement::Queue(queue) => format!("the queue {queue}"),
+        Requirement::Container(image, _) => format!("the image {image}"),
+        Requirement::Host(needs, _) => offer(&needs.work),
         Requirement::Workflow { .. } => "workflows".into(),
         Requirement::Approval { .. } => "approvals".into(),
     }

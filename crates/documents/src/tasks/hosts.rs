@@ -1,0 +1,218 @@
+//! The `hosts` of a task or a step: schema, serialization and validation.
+//!
+//! Does not contain: checks that need the replicated state, such as whether a host matches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_domain::agent::{self as domain, BatchSize, HostSelector, Hosts};
+use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX};
+use escapement_domain::task::action::{Action, Completion};
+use escapement_domain::task::definition::Definition;
+use escapement_domain::timestamp::Span;
+use escapement_domain::workflow::Step;
+use escapement_formats::json::{Encode, Field, ValidationErrors, read};
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::enums::{IfOffline, RunOn};
+use super::names::{NAMES_ALLOWED, is_name};
+use super::{ProgramsOffered, ValidationContext, labels, steps_pointer};
+
+/// The shortest `lost_after`. Anything shorter would expire during an ordinary election.
+pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
+/// The axis of the matrix of a step that runs on each host.
+pub(super) const HOST_AXIS: &str = "host";
+/// Maximum number of batch sizes.
+const BATCH_SIZES_MAX: usize = 32;
+const ACTIONS_ALLOWED: &str = "an action of type `http`, `process` or `container`";
+
+/// The hosts that run an action. Without `match` and `names`, every agent matches.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TaskHosts {
+    /// The labels that a host must have.
+    #[serde(rename = "match", default)]
+    #[schema(example = json!({ "role": "web" }))]
+    labels: BTreeMap<String, String>,
+    /// The names that a host may have. A node is named `node-ID`. Default: any.
+    #[schema(min_items = 1)]
+    names: Option<Vec<String>>,
+    /// Whether the least busy matching host runs the action, or each of them. Default: `one`.
+    #[schema(required = false)]
+    run: RunOn,
+    /// With `run: each`, the sizes of consecutive batches, as numbers of hosts or percentages such as `25%`. The
+    /// last size repeats. Default: all hosts at once.
+    #[schema(value_type = Option<Vec<serde_json::Value>>, example = json!([1, "25%"]))]
+    batch: Option<Vec<Value>>,
+    /// With `run: each`, no further host starts after this many have failed.
+    #[schema(minimum = 1)]
+    stop_after_failures: Option<u32>,
+    /// What happens when the host is offline, drained or unknown. Default: `wait`.
+    #[schema(required = false)]
+    if_offline: IfOffline,
+    /// With `if_offline: wait`, how long an execution waits for its host. Default: `queue_timeout`, or else `1h`
+    /// with `run: each` and unlimited with `run: one`.
+    wait: Option<String>,
+}
+
+impl From<&Hosts> for TaskHosts {
+    fn from(hosts: &Hosts) -> Self {
+        let HostSelector { labels, names } = &hosts.selector;
+        let size = |size: &BatchSize| match size {
+            BatchSize::Hosts(count) => json!(count),
+            BatchSize::Percent(percent) => json!(format!("{percent}%")),
+        };
+        Self {
+            labels: labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            names: (!names.is_empty()).then(|| names.iter().map(ToString::to_string).collect()),
+            run: RunOn(hosts.run),
+            batch: (!hosts.batch.is_empty()).then(|| hosts.batch.iter().map(size).collect()),
+            stop_after_failures: hosts.stop_after_failures,
+            if_offline: IfOffline(hosts.if_offline),
+            wait: hosts.wait.map(|wait| wait.to_string()),
+        }
+    }
+}
+
+impl Encode<Box<Hosts>> for TaskHosts {
+    fn encode(hosts: &Box<Hosts>) -> impl Serialize {
+        Self::from(&**hosts)
+    }
+}
+
+/// The context for the action of a task or a step. If it has `hosts`, they decide on programs and users.
+pub(super) fn context_of<'a>(owner: &Field<'_>, context: &ValidationContext<'a>) -> ValidationContext<'a> {
+    let programs = if owner.has("hosts") { &ProgramsOffered::ByHosts } else { context.programs };
+    ValidationContext { programs, ..context.clone() }
+}
+
+/// Reads `hosts`. Returns `None` if any field is invalid.
+pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
+    let before = errors.len();
+    let mut fields = field.object(errors)?;
+    let labels = fields.read("match", errors, labels).unwrap_or_default();
+    let labels = labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+    let names = fields.read("names", errors, names).unwrap_or_default();
+    let hosts = Hosts {
+        selector: HostSelector { labels, names },
+        run: fields.read("run", errors, Field::word).unwrap_or_default(),
+        batch: fields.read("batch", errors, batch).unwrap_or_default(),
+        stop_after_failures: fields.read("stop_after_failures", errors, read::integer(1..=u32::MAX)),
+        if_offline: fields.read("if_offline", errors, Field::word).unwrap_or_default(),
+        wait: fields.read("wait", errors, read::span(Span(1)..=SPAN_MAX)),
+    };
+    fields.finish("`hosts`", errors);
+    if errors.len() > before {
+        return None;
+    }
+    for name in ["batch", "stop_after_failures"] {
+        if field.has(name) && !hosts.is_each() {
+            errors.add(field.pointer_to(name), format!("`{name}` is only allowed with `run: each`"));
+        }
+    }
+    if hosts.wait.is_some() && hosts.if_offline != domain::IfOffline::Wait {
+        errors.add(field.pointer_to("wait"), "`wait` is only allowed with `if_offline: wait`");
+    }
+    (errors.len() == before).then(|| Box::new(hosts))
+}
+
+fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeSet<Arc<str>>> {
+    let elements = field.elements_up_to(MATRIX_ITEMS_MAX, "hosts", errors)?;
+    if elements.is_empty() {
+        // A generated list that turns out empty must not select every agent.
+        errors.add(&field.pointer, "at least one name is required; leave `names` out to allow any");
+    }
+    let allowed = format!(" of {NAMES_ALLOWED}");
+    let mut names = BTreeSet::new();
+    for element in elements {
+        let Some(name) = element.text(1..=AGENT_NAME_BYTES_MAX, is_name, &allowed, errors) else { continue };
+        if !names.insert(name.as_str().into()) {
+            errors.add(&element.pointer, format!("`{name}` is listed twice"));
+        }
+    }
+    Some(names)
+}
+
+fn batch(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<BatchSize>> {
+    let elements = field.elements_up_to(BATCH_SIZES_MAX, "sizes", errors)?;
+    if elements.is_empty() {
+        errors.add(
+            &field.pointer,
+            "at least one size is required; leave `batch` out to start all hosts at once",
+        );
+    }
+    Some(elements.iter().filter_map(|element| batch_size(element, errors)).collect())
+}
+
+fn batch_size(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BatchSize> {
+    let size = match field.node.string() {
+        Some(text) => {
+            let percent = text.strip_suffix('%').and_then(|number| number.parse().ok());
+            percent.filter(|percent| (1..=100).contains(percent)).map(BatchSize::Percent)
+        }
+        None => field.node.text().parse().ok().filter(|count| *count > 0).map(BatchSize::Hosts),
+    };
+    if size.is_none() {
+        errors.add(&field.pointer, "expected a number of hosts from 1, or a percentage from `1%` to `100%`");
+    }
+    size
+}
+
+/// Checks `hosts` and `lost_after` against the actions to which they apply.
+pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    let steps = definition.action.steps();
+    let is_used = definition.action.leaves().any(Action::runs_on_hosts);
+    let fields = [("hosts", definition.hosts.is_some()), ("lost_after", definition.lost_after.is_some())];
+    for (name, _) in fields.into_iter().filter(|(_, is_set)| *is_set && !is_used) {
+        let what = if steps.is_empty() { "" } else { "a step with " };
+        errors.add(task.pointer_to(name), format!("`{name}` requires {what}{ACTIONS_ALLOWED}"));
+    }
+    if steps.is_empty() {
+        let place = task.pointer_to("action");
+        check_completion(&definition.action, definition.hosts.as_deref(), definition, &place, errors);
+    }
+    let all = format!("{}{}", task.pointer, steps_pointer(task.node));
+    for step in steps {
+        check_step(step, definition, &format!("{all}/{}", step.name), errors);
+    }
+}
+
+fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut ValidationErrors) {
+    let hosts = definition.hosts_of(step);
+    if step.hosts.is_some() && hosts.is_none() {
+        errors.add(format!("{place}/hosts"), format!("`hosts` requires {ACTIONS_ALLOWED}"));
+    }
+    // `max_parallel` without a matrix has been refused already.
+    if hosts.is_some_and(Hosts::is_each) && !step.matrix.is_empty() {
+        let detail = "a step that runs on each host cannot have `matrix` or `max_parallel`; use `hosts.batch`, \
+                      or give the step `hosts` with `run: one`";
+        errors.add(format!("{place}/matrix"), detail);
+    }
+    if let Some(action) = step.action() {
+        check_completion(action, hosts, definition, &format!("{place}/action"), errors);
+    }
+}
+
+/// A callback goes to the cluster, so it could not end an attempt that a host supervises.
+fn check_completion(
+    action: &Action,
+    hosts: Option<&Hosts>,
+    definition: &Definition,
+    place: &str,
+    errors: &mut ValidationErrors,
+) {
+    let is_callback =
+        matches!(action, Action::Http(call) if matches!(call.completion, Completion::Callback { .. }));
+    let conflict = hosts.map(|_| "hosts").or(definition.lost_after.map(|_| "lost_after"));
+    if let Some(name) = conflict.filter(|_| is_callback) {
+        errors.add(format!("{place}/completion"), format!("`callback` is not allowed with `{name}`"));
+    }
+}
+
+/// Removes default values from the document of `hosts`.
+pub(super) fn shorten(hosts: &mut Value) {
+    let Some(fields) = hosts.as_object_mut() else { return };
+    let default_values = json!({ "match": {}, "run": "one", "if_offline": "wait" });
+    fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
+}

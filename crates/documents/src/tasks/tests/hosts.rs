@@ -1,0 +1,115 @@
+//! Validation of `hosts` and `lost_after`, and their round trip through an export.
+
+use escapement_domain::agent::{BatchSize, IfOffline};
+use escapement_executor::ProcessPolicy;
+
+use super::*;
+
+fn on_hosts(hosts: Value, action: Value) -> Value {
+    let mut task = with("/hosts", hosts);
+    task["action"] = action;
+    task
+}
+
+fn call() -> Value {
+    task()["action"].take()
+}
+
+fn workflow(hosts: Value, steps: Value) -> Value {
+    json!({ "name": "release", "trigger": { "type": "manual" }, "hosts": hosts, "steps": steps })
+}
+
+#[test]
+fn hosts_survive_a_response_and_an_export() {
+    let full = json!({ "match": { "role": "web" }, "names": ["web-1", "web-2"], "run": "each", "batch": [1, "25%"],
+                       "stop_after_failures": 2, "wait": "2h" });
+    let hosts = accepted(&with("/hosts", full.clone())).hosts.expect("hosts");
+    assert_eq!(hosts.batch, [BatchSize::Hosts(1), BatchSize::Percent(25)]);
+    assert_eq!(
+        (hosts.is_each(), hosts.if_offline, hosts.wait),
+        (true, IfOffline::Wait, Some(Span::hours(2)))
+    );
+    for hosts in [full, json!({}), json!({ "names": ["db"], "if_offline": "skip" })] {
+        let mut plain = with("/hosts", hosts.clone());
+        plain["lost_after"] = "5s".into();
+        let steps = workflow(Value::Null, json!({ "a": { "action": call(), "hosts": hosts } }));
+        for (task, pointer) in [(plain, "/hosts"), (steps, "/steps/a/hosts")] {
+            let definition = accepted(&task);
+            let response = definition_json(&definition);
+            let export = Value::from(minimal_fields(&response, &defaults()));
+            assert_eq!(export.pointer(pointer), Some(&hosts));
+            assert_eq!(accepted(&response), definition);
+            assert_eq!(accepted(&export), definition);
+        }
+    }
+    let export = minimal_fields(&definition_json(&accepted(&task())), &defaults());
+    assert!(!export.contains_key("hosts") && !export.contains_key("lost_after"));
+}
+
+#[test]
+fn each_mistake_in_hosts_names_its_field() {
+    for (hosts, pointer, detail) in [
+        (json!({ "names": [] }), "/hosts/names", "at least one name"),
+        (json!({ "names": ["a", "a"] }), "/hosts/names/1", "listed twice"),
+        (json!({ "names": ["a b"] }), "/hosts/names/0", "letters, digits"),
+        (json!({ "batch": [1] }), "/hosts/batch", "`run: each`"),
+        (json!({ "stop_after_failures": 1 }), "/hosts/stop_after_failures", "`run: each`"),
+        (json!({ "run": "all", "batch": [1] }), "/hosts/run", "each"),
+        (json!({ "run": "each", "batch": [] }), "/hosts/batch", "at least one size"),
+        (json!({ "run": "each", "batch": [0] }), "/hosts/batch/0", "a number of hosts"),
+        (json!({ "run": "each", "batch": [1, "101%"] }), "/hosts/batch/1", "`100%`"),
+        (json!({ "if_offline": "skip", "wait": "1h" }), "/hosts/wait", "`if_offline: wait`"),
+    ] {
+        refused(&with("/hosts", hosts), pointer, detail);
+    }
+    refused(&with("/lost_after", json!("4s")), "/lost_after", "5s");
+}
+
+#[test]
+fn hosts_need_an_action_that_a_host_can_run() {
+    let queue = json!({ "type": "queue", "queue": "q" });
+    refused(&on_hosts(json!({}), queue.clone()), "/hosts", "`http`, `process` or `container`");
+    refused(&workflow(json!({}), json!({ "a": { "action": queue } })), "/hosts", "a step with");
+    accepted(&workflow(json!({}), json!({ "a": { "action": queue }, "b": { "action": call() } })));
+    let approval = json!({ "a": { "approval": {}, "hosts": {} } });
+    refused(&workflow(Value::Null, approval), "/steps/a/hosts", "requires an action");
+    let mut callback = call();
+    callback["completion"] = "callback".into();
+    refused(&on_hosts(json!({}), callback.clone()), "/action/completion", "`hosts`");
+    let mut task = workflow(Value::Null, json!({ "a": { "action": callback } }));
+    task["lost_after"] = "1m".into();
+    refused(&task, "/steps/a/action/completion", "`lost_after`");
+}
+
+#[test]
+fn a_run_on_each_host_has_the_axis_host_and_no_other() {
+    let each = json!({ "run": "each" });
+    let action =
+        |axis: &str| json!({ "type": "http", "url": format!("https://a.example/{{{{matrix.{axis}}}}}") });
+    accepted(&on_hosts(each.clone(), action("host")));
+    refused(&on_hosts(each.clone(), action("os")), "/action/url", "no axis `os`");
+    accepted(&workflow(each.clone(), json!({ "a": { "action": action("host") } })));
+    let on_one = workflow(json!({}), json!({ "a": { "action": action("host") } }));
+    refused(&on_one, "/steps/a/action/url", "`hosts.run: each`");
+    let mut steps = json!({ "a": { "action": call(), "matrix": { "os": ["linux"] } } });
+    refused(&workflow(each.clone(), steps.clone()), "/steps/a/matrix", "each host");
+    steps["a"]["hosts"] = json!({});
+    accepted(&workflow(each, steps));
+}
+
+#[test]
+fn the_hosts_decide_on_programs_and_users_instead_of_the_nodes() {
+    let program = json!({ "type": "process", "program": "/no/such/program", "user": "postgres" });
+    let step = workflow(Value::Null, json!({ "a": { "action": program, "hosts": {} } }));
+    let inherited = workflow(json!({}), json!({ "a": { "action": program } }));
+    let rules = ProcessRules { policy: ProcessPolicy::Any, ..ProcessRules::default() };
+    for task in [on_hosts(json!({}), program.clone()), step, inherited] {
+        for offered in [ProgramsOffered::Any, ProgramsOffered::Listed([].into())] {
+            let checked = checked(&task, Purpose::Create, &offered).expect("accepted");
+            assert_eq!(warnings(&checked.definition, "acme", &rules), [] as [&str; 0]);
+        }
+    }
+    let mixed =
+        workflow(Value::Null, json!({ "a": { "action": call(), "hosts": {} }, "b": { "action": program } }));
+    assert!(checked(&mixed, Purpose::Create, &ProgramsOffered::Any).is_err());
+}

@@ -1,0 +1,143 @@
+//! Compares the hosts that a task selects with the registered ones, for wait reasons and for warnings on save.
+
+use std::sync::Arc;
+
+use escapement_domain::agent::{Agent, HostRequirement, HostSelector, agent_id, is_node_host};
+use escapement_domain::identifier::TenantId;
+use escapement_domain::replica::Replica;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::workflow::Plan;
+
+use super::wait_reasons::offer;
+
+/// Maximum host names in one message.
+const NAMES_SHOWN_MAX: usize = 5;
+
+/// Why no host can take an execution now, as a code and an explanation; `None` if one can.
+pub(super) fn obstacle(
+    tenant: TenantId,
+    needs: &HostRequirement,
+    replica: &Replica,
+) -> Option<(&'static str, String)> {
+    let selector = needs.selector.as_ref();
+    let subject = |state: &str| match (needs.bound_to(), selector) {
+        (Some(name), _) => format!("the host `{name}` is {state}"),
+        (None, Some(selector)) => format!("every host that matches {} is {state}", described(selector)),
+        (None, None) => format!("every node is {state}"),
+    };
+    let available = replica.queue().available_hosts(tenant, needs).filter_map(|id| replica.agents().get(id));
+    let available: Vec<&Arc<Agent>> = available.collect();
+    if available.is_empty() {
+        // A node registers as a host only once it has work as one.
+        let known = registered(Some(tenant), selector?, replica);
+        let online = known.iter().filter(|agent| agent.is_online).count();
+        return Some(match (known.len(), online) {
+            (0, _) if names_a_node(selector?) => return None,
+            (0, _) => ("host_unknown", format!("no host matches {}", described(selector?))),
+            (_, 0) => ("host_offline", subject("offline")),
+            (all, _) if all == online => ("host_drained", subject("drained")),
+            _ => ("host_offline", subject("offline or drained")),
+        });
+    }
+    // A bound execution goes to its host in any case, and fails there with the host's own reason.
+    let accepts =
+        |agent: &&Arc<Agent>| needs.bound_to().is_some() || agent.report.offers.satisfies(&needs.work);
+    let capable: Vec<&Arc<Agent>> = available.into_iter().filter(accepts).collect();
+    if capable.is_empty() {
+        return Some(("host_not_allowed", format!("no available host allows {}", offer(&needs.work))));
+    }
+    capable.iter().all(|agent| agent.free() == 0).then(|| ("hosts_busy", subject("busy")))
+}
+
+/// Warns of `hosts` that match no host, name an unknown one, or select only hosts that do not allow the action.
+pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Replica) -> Vec<String> {
+    let steps = definition.action.steps();
+    if definition.hosts.is_none() && steps.iter().all(|step| step.hosts.is_none()) {
+        return Vec::new();
+    }
+    let placed: Vec<(String, Requirement)> = if definition.has_steps() {
+        let steps = Plan::of(definition).steps.into_iter();
+        let place = |name: &str, is_own: bool| {
+            if is_own { format!("/action/steps/{name}/hosts") } else { "/hosts".to_owned() }
+        };
+        steps.map(|it| (place(&it.name, it.step.hosts.is_some()), it.rules.requirement.clone())).collect()
+    } else {
+        vec![("/hosts".to_owned(), Rules::of(definition).requirement)]
+    };
+    let tenant = replica.tenant_number(tenant);
+    let mut warnings = Vec::new();
+    for (place, requirement) in &placed {
+        let found = requirement.host().and_then(|needs| warning(tenant, needs, replica));
+        let found = found.map(|detail| format!("{place}: {detail}"));
+        if let Some(found) = found.filter(|found| !warnings.contains(found)) {
+            warnings.push(found);
+        }
+    }
+    warnings
+}
+
+fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica) -> Option<String> {
+    let selector = needs.selector.as_ref()?;
+    let known = registered(tenant, selector, replica);
+    if known.is_empty() && !names_a_node(selector) {
+        return Some(format!(
+            "no host matches {} yet; `escapement agent list` shows the hosts",
+            described(selector)
+        ));
+    }
+    let is_unknown = |name: &&Arc<str>| !is_node_host(name) && find(tenant, name, replica).is_none();
+    let unknown: Vec<&Arc<str>> = selector.names.iter().filter(is_unknown).collect();
+    if !unknown.is_empty() {
+        return Some(format!("there is no host {} yet", listed(&unknown)));
+    }
+    // An agent without slots is stopped or has not reported yet, so its allow list is not known.
+    let refuses = |agent: &&Arc<Agent>| agent.report.slots > 0 && !agent.report.offers.satisfies(&needs.work);
+    (!known.is_empty() && known.iter().all(refuses))
+        .then(|| format!("no host that matches {} allows {}", described(selector), offer(&needs.work)))
+}
+
+/// The matching hosts in any condition. `tenant` is `None` if it has not written anything yet.
+fn registered<'a>(
+    tenant: Option<TenantId>,
+    selector: &HostSelector,
+    replica: &'a Replica,
+) -> Vec<&'a Arc<Agent>> {
+    if !selector.names.is_empty() {
+        let matching = |name: &Arc<str>| {
+            find(tenant, name, replica).filter(|agent| selector.matches(name, &agent.labels))
+        };
+        return selector.names.iter().filter_map(matching).collect();
+    }
+    let all = tenant.into_iter().chain([TenantId::CLUSTER]).flat_map(|owner| replica.agents().of(owner));
+    let matching = all.filter(|(name, agent)| !agent.is_revoked && selector.matches(name, &agent.labels));
+    matching.map(|(_, agent)| agent).collect()
+}
+
+fn find<'a>(tenant: Option<TenantId>, name: &Arc<str>, replica: &'a Replica) -> Option<&'a Arc<Agent>> {
+    let id = agent_id(tenant.unwrap_or(TenantId::CLUSTER), name);
+    replica.agents().get(&id).filter(|agent| !agent.is_revoked)
+}
+
+fn names_a_node(selector: &HostSelector) -> bool {
+    selector.labels.is_empty() && selector.names.iter().any(|name| is_node_host(name))
+}
+
+fn described(selector: &HostSelector) -> String {
+    let labels: Vec<String> = selector.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let names = listed(&Vec::from_iter(&selector.names));
+    match (labels.is_empty(), names.is_empty()) {
+        (true, true) => "`hosts`".to_owned(),
+        (true, false) => names,
+        (false, true) => format!("`{}`", labels.join(",")),
+        (false, false) => format!("{names} with `{}`", labels.join(",")),
+    }
+}
+
+fn listed(names: &[&Arc<str>]) -> String {
+    let shown: Vec<String> = names.iter().take(NAMES_SHOWN_MAX).map(|name| format!("`{name}`")).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}
