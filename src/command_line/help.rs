@@ -24,6 +24,13 @@ escapement secret list
 escapement secret delete deploy-key
 escapement user enable ada
 escapement user disabled
+escapement agent tokens
+escapement agent revoke-token 0123456789abcdef
+escapement agent list
+escapement agent show web-1
+escapement agent drain web-1
+escapement agent undrain web-1
+escapement agent revoke web-1
 escapement legal-hold list
 escapement legal-hold release case-17
 escapement notification list

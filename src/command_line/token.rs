@@ -41,6 +41,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   escapement token create --name ci --role editor --expires 90d
   escapement token create --name dashboard --role viewer > dashboard.key
   escapement token create --name suites --role operator --queue suites --label team=qa
+  escapement token create --name patching --role operator --host-label role=web
   escapement token create --name deploy --role editor --operation apply_tasks,plan_task_by_name,get_task_by_name
 
 A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, acts as `key:NAME`, and stops working when it is revoked. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
@@ -128,6 +129,9 @@ pub(super) struct LimitOptions {
     /// Restrict the key to tasks with this label; can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Restrict the key to tasks that choose their hosts by this label; can be repeated
+    #[arg(long = "host-label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    host_labels: Vec<(String, String)>,
     /// Restrict the key to this API operation, by its OpenAPI name; can be repeated
     #[arg(long = "call", visible_alias = "operation", value_name = "NAME", value_delimiter = ',')]
     calls: Vec<String>,
@@ -158,7 +162,7 @@ impl TokenCommand {
             Self::Create { name, roles, expires, limits } => {
                 let roles = roles.distinct();
                 let roles: Vec<&str> = roles.iter().map(Role::name).collect();
-                let LimitOptions { queues, labels, calls } = limits;
+                let LimitOptions { queues, labels, host_labels, calls } = limits;
                 let mut body = json!({ "name": name, "roles": roles, "expires_in": expires });
                 // Older nodes do not support restrictions and reject unknown fields.
                 if !queues.is_empty() {
@@ -166,6 +170,9 @@ impl TokenCommand {
                 }
                 if !labels.is_empty() {
                     body["labels"] = json!(BTreeMap::from_iter(labels));
+                }
+                if !host_labels.is_empty() {
+                    body["host_labels"] = json!(BTreeMap::from_iter(host_labels));
                 }
                 if !calls.is_empty() {
                     body["calls"] = json!(calls);
@@ -255,7 +262,9 @@ fn table(keys: &[ApiKey], zone: Zone) -> String {
 /// Summarizes a key's restrictions.
 fn limits(key: &ApiKey) -> String {
     let queues = key.queues.iter().map(|queue| format!("queue {queue}"));
-    let all: Vec<String> = queues.chain(pairs(&key.labels)).chain(key.calls.iter().cloned()).collect();
+    let hosts = pairs(&key.host_labels).into_iter().map(|label| format!("hosts {label}"));
+    let all: Vec<String> =
+        queues.chain(pairs(&key.labels)).chain(hosts).chain(key.calls.iter().cloned()).collect();
     if all.is_empty() { "-".into() } else { all.join(", ") }
 }
 

@@ -279,7 +279,7 @@ pub struct ApiKey {
     pub limits: KeyLimits,
 }
 
-/// The restrictions of an API key; none by default. A key with queues or labels can access only those.
+/// The restrictions of an API key; none by default. A key with queues, labels or host labels can access only those.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyLimits {
     /// Queues from which it leases work.
@@ -288,21 +288,30 @@ pub struct KeyLimits {
     pub labels: Vec<Arc<str>>,
     /// The allowed operations, by their names in the OpenAPI description.
     pub calls: Vec<Arc<str>>,
+    /// Host labels, each as `name=value`. The key can only use hosts that a task selects by all of them.
+    #[serde(with = "Since::<20>")]
+    pub host_labels: Vec<Arc<str>>,
 }
 
 impl KeyLimits {
     /// Whether it restricts the accessible resources, and not only the operations.
     #[must_use]
     pub fn restricts_resources(&self) -> bool {
-        !self.queues.is_empty() || !self.labels.is_empty()
+        !self.queues.is_empty() || self.selects_tasks()
     }
 
-    /// Whether the key can access tasks with these rules.
+    /// Whether it selects the accessible tasks, by their labels or their hosts.
+    #[must_use]
+    pub fn selects_tasks(&self) -> bool {
+        !self.labels.is_empty() || !self.host_labels.is_empty()
+    }
+
+    /// Whether the key can access tasks with these rules. Their hosts must be checked too, in the definition.
     #[must_use]
     pub fn allows_task(&self, rules: &Rules) -> bool {
         let has =
             |label: &Arc<str>| rules.claims.as_ref().is_some_and(|claims| claims.labels.contains(label));
-        !self.restricts_resources() || !self.labels.is_empty() && self.labels.iter().all(has)
+        !self.restricts_resources() || self.selects_tasks() && self.labels.iter().all(has)
     }
 
     /// Whether the key can access a queue.

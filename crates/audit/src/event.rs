@@ -71,6 +71,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Notification(event) => notification_data(event),
         Event::LegalHold(event) => legal_hold_data(event),
         Event::Hook(event, _) => super::hook::hook_data(event),
+        Event::Agent(event, _) => super::agent::agent_data(event),
         Event::Alert(event) => alert_data(event),
         Event::Tenant(event) => tenant_data(event),
         Event::Deadline(event) => deadline_data(event),
@@ -311,7 +312,11 @@ pub(crate) fn offered(offers: &WorkerCapabilities) -> Value {
         Programs::Any => json!("any"),
         Programs::Listed(programs) => json!(programs.iter().map(|program| &**program).collect::<Vec<&str>>()),
     };
-    json!({ "http": offers.http, "builtin": offers.builtin, "programs": programs })
+    let mut data = json!({ "http": offers.http, "builtin": offers.builtin, "programs": programs });
+    if !offers.images.is_empty() {
+        data["images"] = json!(offers.images);
+    }
+    data
 }
 
 fn started_data(attempt: u32, holder: &Holder) -> Value {
@@ -323,6 +328,7 @@ fn started_data(attempt: u32, holder: &Holder) -> Value {
             json!({ "attempt": attempt, "worker": &**worker, "lease": lease.to_string() })
         }
         Holder::Cluster { .. } => json!({ "attempt": attempt, "worker": "cluster" }),
+        Holder::Agent { name, .. } => json!({ "attempt": attempt, "worker": name, "host": name }),
     }
 }
 
@@ -430,6 +436,8 @@ fn cancel_cause(cause: CancelCause) -> &'static str {
         CancelCause::MonitorReset { .. } => "monitor_reset",
         CancelCause::RunTimedOut { .. } => "run_timed_out",
         CancelCause::StepCancelled { .. } => "step_cancelled",
+        CancelCause::HostUnavailable { .. } => "host_unavailable",
+        CancelCause::FailureLimit { .. } => "failure_limit",
     }
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Does not contain: fetching from a running node, which the command line does.
 
+mod agent;
 mod alert;
 mod approval;
 mod archive;

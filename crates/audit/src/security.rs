@@ -23,14 +23,18 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
             }
         }
         SecurityEvent::ApiKeyCreated { key, .. } => {
-            json!({
+            let mut data = json!({
                 "api_key": key.name,
                 "roles": key.roles,
                 "expires_at": instant(key.expires_at),
                 "queues": key.limits.queues,
                 "labels": key.limits.labels,
                 "calls": key.limits.calls,
-            })
+            });
+            if !key.limits.host_labels.is_empty() {
+                data["host_labels"] = json!(key.limits.host_labels);
+            }
+            data
         }
         SecurityEvent::ApiKeyRevoked { name, .. } | SecurityEvent::ApiKeyUsed { name, .. } => {
             json!({ "api_key": name })

@@ -26,6 +26,7 @@ pub use tasks_schema::tasks_schema;
     components(schemas(ProblemBody<'static>)),
     security(("token" = [])),
     tags(
+        (name = "agents", description = "Hosts outside the cluster that run tasks, and their join tokens."),
         (name = "audit", description = "The event log, its verification, and legal holds."),
         (name = "calendars", description = "Days and times on which tasks may or may not fire."),
         (name = "cluster", description = "Membership, leadership, backups and node maintenance."),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::{HttpResponse, ResponseError};
+use escapement_domain::agent::AgentRejection;
 use escapement_domain::hook::HookRejection;
 use escapement_domain::response::Rejection;
 use escapement_domain::workflow::WorkflowRejection;
@@ -377,6 +378,7 @@ impl From<Rejection> for Problem {
             | Rejection::NoSuchNotification { .. }
             | Rejection::NoSuchLegalHold { .. }
             | Rejection::Hook(HookRejection::NoSuchHook, _)
+            | Rejection::Agent(AgentRejection::NoSuchAgent | AgentRejection::NoSuchToken, _)
             | Rejection::NoSuchAlert { .. }
             | Rejection::NoSuchProblem { .. }
             | Rejection::NoSuchIncident { .. }
@@ -426,6 +428,8 @@ impl From<Rejection> for Problem {
             Rejection::UnknownWorker => conflict("unknown_worker", "Unknown worker"),
             Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
             Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
+            Rejection::Agent(AgentRejection::NameTaken, _) => conflict("agent_exists", "Agent exists"),
+            Rejection::Agent(AgentRejection::NameReserved, _) => unprocessable("invalid", "Invalid content"),
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),

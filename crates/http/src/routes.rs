@@ -5,10 +5,11 @@
 //!
 //! The first path that matches wins, so a fixed segment is listed before a parameter in the same place.
 
+use escapement_domain::agent::protocol::MESSAGE_BYTES_MAX;
 use escapement_security::Permission::{
-    Audit, AuditAllTenants, ChangeTasks, CreateTasks, ManageCalendars, ManageCluster, ManageHooks,
-    ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues, ManageSecrets, ManageTokens,
-    OperateTasks, PublishEvents, Read, Work,
+    Audit, AuditAllTenants, ChangeTasks, CreateTasks, DrainAgents, ManageAgents, ManageCalendars,
+    ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,
+    ManageSecrets, ManageTokens, OperateTasks, PublishEvents, Read, ReadAgents, Work,
 };
 
 use super::access::Scope::{
@@ -17,6 +18,8 @@ use super::access::Scope::{
 use super::access::{Access, Requirement, token, token_with_either};
 use super::router::{Address, BODY_BYTES_MAX, Entry};
 use crate::api::access::{api_keys, revoked_tokens, tenants, users};
+use crate::api::agents::{inventory, join_tokens};
+use crate::api::agent_protocol;
 use crate::api::audit::{self, event_feed, legal_holds};
 use crate::api::cluster::{self, backup, system};
 use crate::api::executions::{self, artifacts, dead_letters};
@@ -111,6 +114,16 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(users::list, token(ManageTokens, Closed)),
     operation!(users::disable, token(ManageTokens, Closed)),
     operation!(users::enable, token(ManageTokens, Closed)),
+    // Agents and join tokens
+    operation!(join_tokens::list, token(ManageAgents, Closed)),
+    operation!(join_tokens::create, token(ManageAgents, UnlimitedKeysOnly)),
+    operation!(join_tokens::revoke, token(ManageAgents, Closed)),
+    operation!(inventory::list, token(ReadAgents, Closed)),
+    operation!(inventory::get, token(ReadAgents, Closed)),
+    operation!(inventory::revoke, token(ManageAgents, Closed)),
+    operation!(inventory::drain, token(DrainAgents, Closed)),
+    operation!(inventory::undrain, token(DrainAgents, Closed)),
+    operation!(inventory::label, token(ManageAgents, UnlimitedKeysOnly)),
     // Notifications and alerts
     operation!(notifications::list, token(Read, Closed)),
     operation!(notifications::get, token(Read, Closed)),
@@ -202,6 +215,11 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(reports::report, token(Read, Closed)),
     operation!(executions::workers, token(Read, Closed)),
     operation!(leasing::lease, token(Work, Queue("queue"))),
+    // The agent protocol. The credential of a join is the token in its body.
+    operation!(agent_protocol::join, Access::Public),
+    operation!(agent_protocol::sync, Access::AgentKey, MESSAGE_BYTES_MAX),
+    operation!(agent_protocol::list_inputs, Access::AgentKey),
+    operation!(agent_protocol::download_input, Access::AgentKey),
     // The audit log
     operation!(audit::events, AUDIT),
     operation!(audit::chains, AUDIT),

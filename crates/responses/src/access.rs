@@ -48,6 +48,9 @@ pub struct ApiKey {
     pub labels: BTreeMap<String, String>,
     /// The operation ids to which it is limited.
     pub calls: Vec<String>,
+    /// The host labels to which it is limited; omitted if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub host_labels: BTreeMap<String, String>,
 }
 
 /// A newly created API key.
@@ -126,7 +129,10 @@ impl From<SecretView> for Secret {
 
 impl From<ApiKeyView> for ApiKey {
     fn from(view: ApiKeyView) -> Self {
-        let labels = view.limits.labels.iter().filter_map(|label| label.split_once('='));
+        let by_name = |labels: &[std::sync::Arc<str>]| -> BTreeMap<String, String> {
+            let pairs = labels.iter().filter_map(|label| label.split_once('='));
+            pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        };
         Self {
             name: view.name.to_string(),
             roles: view.roles.iter().map(ToString::to_string).collect(),
@@ -135,7 +141,8 @@ impl From<ApiKeyView> for ApiKey {
             expires_at: view.expires_at.map(|at| at.to_string()),
             last_used_at: view.last_used_at.map(|at| at.to_string()),
             queues: view.limits.queues.iter().map(ToString::to_string).collect(),
-            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            labels: by_name(&view.limits.labels),
+            host_labels: by_name(&view.limits.host_labels),
             calls: view.limits.calls.iter().map(ToString::to_string).collect(),
         }
     }

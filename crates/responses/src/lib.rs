@@ -8,6 +8,7 @@
 //! Does not contain: HTTP, or request bodies, which are declared next to their validation.
 
 pub mod access;
+pub mod agents;
 pub mod alerts;
 pub mod artifacts;
 pub mod audit;

@@ -94,10 +94,10 @@ pub struct Incident {
     /// `open` or `acknowledged`.
     #[schema(value_type = String, example = "open")]
     pub state: OpenEnum<IncidentState>,
-    /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue` or `destination`.
+    /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent` or `unreachable`.
     #[schema(value_type = String, example = "failure")]
     pub kind: OpenEnum<Kind>,
-    /// The name of the task, alert rule, breaker target, queue or notification.
+    /// The name of the task, alert rule, breaker target, queue, agent or notification.
     pub subject: String,
     /// The task, if it is about one.
     #[schema(required = true)]

@@ -61,6 +61,10 @@ permissions! {
     ManageLimits, "limits.manage", Admin, "Change pools and limits";
     ManageLegalHolds, "legal-holds.manage", Admin, "Place and release legal holds";
     ManageHooks, "hooks.manage", Admin, "Change hooks and read their URLs, which publish events";
+    ReadAgents, "agents.read", Viewer, "List agents, and the nodes that are hosts";
+    UseAgents, "agents.use", Operator, "Save tasks that choose hosts";
+    DrainAgents, "agents.drain", Operator, "Drain and undrain agents";
+    ManageAgents, "agents.manage", Admin, "Create and revoke join tokens; label and revoke agents";
     ManageCluster, "cluster.manage", ClusterAdmin, "Change the membership, transfer leadership, take backups, delete tenants";
     AuditAllTenants, "audit.read-all", ClusterAdmin, "Read the events of every tenant and of the cluster itself";
 }

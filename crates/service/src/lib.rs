@@ -8,6 +8,7 @@
 //! reads are linearizable unless the caller opts out. Does not contain: HTTP, wire formats, domain rules.
 
 pub mod access;
+pub mod agents;
 pub mod alerts;
 pub mod audit;
 pub mod caller;
@@ -148,6 +149,7 @@ pub struct Service {
     activities: Arc<audit::activities::Activities>,
     forecasts: Arc<schedules::forecast::Forecasts>,
     alert_memory: Arc<alerts::current::AlertMemory>,
+    gateway: Arc<agents::gateway::Gateway>,
 }
 
 impl fmt::Debug for Service {
@@ -170,6 +172,7 @@ impl Service {
             activities: Arc::default(),
             forecasts: Arc::default(),
             alert_memory: Arc::default(),
+            gateway: Arc::default(),
         }
     }
 

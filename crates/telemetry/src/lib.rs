@@ -7,6 +7,7 @@ mod damage;
 pub mod keepalive;
 mod logging;
 mod metrics;
+mod agents;
 mod monitors;
 mod notifications;
 mod orderly_stop;

@@ -21,6 +21,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
 use super::damage::DamageMetrics;
+use super::agents::AgentMetrics;
 use super::monitors::MonitorMetrics;
 use super::notifications::NotificationMetrics;
 
@@ -176,6 +177,8 @@ pub struct Metrics {
     pub damage: DamageMetrics,
     /// Metrics of incidents and outboxes.
     pub notifications: NotificationMetrics,
+    /// Metrics of agents.
+    pub agents: AgentMetrics,
     /// Metrics of monitors.
     pub monitors: MonitorMetrics,
     disk_used: Family<KindLabels, Gauge<u64, AtomicU64>>,
@@ -244,6 +247,7 @@ impl Metrics {
             disk_free: Gauge::default(),
             damage: DamageMetrics::default(),
             notifications: NotificationMetrics::default(),
+            agents: AgentMetrics::default(),
             monitors: MonitorMetrics::default(),
             disk_used: Family::default(),
             executions: Family::default(),
@@ -305,6 +309,7 @@ impl Metrics {
         self.damage.register(registry);
         self.notifications.register(registry);
         self.monitors.register(registry);
+        self.agents.register(registry);
         registry.register("spans", "Trace spans, exported or dropped", self.spans.clone());
         registry.register("retries", "Failed attempts that are retried", self.retries.clone());
         registry.register("attempt_seconds", "Duration of attempts", self.attempts.clone());

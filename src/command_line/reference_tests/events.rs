@@ -8,7 +8,16 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 15] = [
+const DESCRIPTIONS: [(&str, &str); 21] = [
+    ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
+    ("AgentOffline", "An agent's heartbeats stopped."),
+    ("AgentOnline", "An offline agent is in contact again."),
+    ("AgentUndrained", "A drained agent takes new attempts again."),
+    ("AttemptReachable", "An unreachable attempt is in contact again."),
+    (
+        "AttemptUnreachable",
+        "An attempt that is bound to its host has been out of contact for its `lost_after`.",
+    ),
     ("ApprovalGranted", "The record's actor granted an approval. The next event ends the step."),
     ("ApprovalRejected", "The record's actor rejected an approval. The next event fails the step."),
     ("ChannelReencrypted", "A notification's channel was encrypted with another master key."),

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
@@ -51,6 +52,10 @@ pub enum Kind {
     Queue,
     /// A destination of a notification does not accept messages.
     Destination,
+    /// An agent is offline.
+    Agent(Since<20>),
+    /// An attempt that is bound to its host is out of contact.
+    Unreachable(Since<20>),
 }
 
 words!(Kind {
@@ -62,6 +67,8 @@ words!(Kind {
     "breaker" => Breaker,
     "queue" => Queue,
     "destination" => Destination,
+    "agent" => Agent(Since),
+    "unreachable" => Unreachable(Since),
 });
 
 impl Kind {
@@ -78,9 +85,9 @@ pub struct Subject {
     pub task: Option<TaskId>,
     /// The kind of problem.
     pub kind: Kind,
-    /// The alert rule, breaker target, queue or notification; empty for a problem of a task.
+    /// The alert rule, breaker target, queue, agent or notification; empty for a problem of a task.
     pub name: Arc<str>,
-    /// The execution of an alert, or the destination of a notification; otherwise empty.
+    /// The execution of an alert or an unreachable attempt, or the destination of a notification; otherwise empty.
     pub part: Arc<str>,
 }
 

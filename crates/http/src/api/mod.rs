@@ -1,6 +1,8 @@
 //! The handlers of the REST API, one folder per feature. Response types are in `escapement_responses`.
 
 pub(crate) mod access;
+pub(crate) mod agent_protocol;
+pub(crate) mod agents;
 pub(crate) mod alerts;
 pub(crate) mod audit;
 pub(crate) mod cluster;

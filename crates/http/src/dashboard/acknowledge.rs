@@ -53,7 +53,10 @@ fn describe(task: &str, kind: Kind, count: u32) -> (String, String) {
         Kind::Late => ("started late", format!("This has happened {times}; the first was")),
         Kind::Overdue => ("missed its deadline, or is likely to", "The incident began".into()),
         Kind::Alert => ("raised an alert", "The incident began".into()),
-        Kind::Breaker | Kind::Queue | Kind::Destination => ("has a problem", "The incident began".into()),
+        Kind::Unreachable(_) => ("is out of contact with its host", "The incident began".into()),
+        Kind::Breaker | Kind::Queue | Kind::Destination | Kind::Agent(_) => {
+            ("has a problem", "The incident began".into())
+        }
     };
     (format!("{task} {problem}"), history)
 }

@@ -251,6 +251,8 @@ fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Breaker => "Circuit breaker open".into(),
         Kind::Queue => "Queue has no worker".into(),
         Kind::Destination => "Destination failing".into(),
+        Kind::Agent(_) => "Agent offline".into(),
+        Kind::Unreachable(_) => "Attempt out of contact".into(),
     }
 }
 

@@ -58,8 +58,8 @@ pub(crate) async fn check(
         consistency: Consistency::Linearizable,
     };
     match scope {
-        Scope::Tasks if !limits.labels.is_empty() => Ok(()),
-        Scope::Task if !limits.labels.is_empty() => {
+        Scope::Tasks if limits.selects_tasks() => Ok(()),
+        Scope::Task if limits.selects_tasks() => {
             Ok(service.access_service().reach_task(&caller, task_in(request)?).await?)
         }
         Scope::Execution => {
@@ -73,7 +73,12 @@ pub(crate) async fn check(
 }
 
 fn refused(limits: &KeyLimits, name: &str) -> Problem {
-    let kinds = [("queues", &limits.queues), ("labels", &limits.labels), ("calls", &limits.calls)];
+    let kinds = [
+        ("queues", &limits.queues),
+        ("labels", &limits.labels),
+        ("host labels", &limits.host_labels),
+        ("calls", &limits.calls),
+    ];
     let parts = kinds.iter().filter(|(_, names)| !names.is_empty());
     let parts: Vec<String> = parts.map(|(sort, names)| format!("the {sort} {}", names.join(", "))).collect();
     Problem::forbidden(format!(

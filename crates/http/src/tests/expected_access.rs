@@ -9,6 +9,7 @@ pub(super) enum Reads {
     Nothing,
     Bearer,
     Cookie,
+    AgentKey,
 }
 
 /// What a key that is limited to labels or queues needs.
@@ -29,7 +30,7 @@ pub(super) enum Needs {
 use Needs::{
     AnyLabel, AnyQueue, LabelOfExecution, LabelOfTask, NoLimits, NoReach, QueueInPath, QueueOfExecution,
 };
-use Reads::{Bearer, Cookie, Nothing};
+use Reads::{AgentKey, Bearer, Cookie, Nothing};
 
 const CHANGE: &str = "tasks.change tasks.change-own";
 const OPERATE: &str = "tasks.operate tasks.operate-own";
@@ -46,6 +47,12 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Nothing, "", NoReach, "ping_slug_signal ping_slug_signal_by_reading"),
     (Nothing, "", NoReach, "deliver_to_hook"),
+    (Nothing, "", NoReach, "join_agent"),
+    (AgentKey, "", NoReach, "sync_agent list_agent_inputs download_agent_input"),
+    (Bearer, "agents.read", NoReach, "list_agents get_agent"),
+    (Bearer, "agents.drain", NoReach, "drain_agent undrain_agent"),
+    (Bearer, "agents.manage", NoReach, "list_join_tokens revoke_join_token revoke_agent"),
+    (Bearer, "agents.manage", NoLimits, "create_join_token label_agent"),
     (Bearer, "tasks.read", NoReach, "list_hooks get_hook"),
     (Bearer, "hooks.manage", NoReach, "put_hook delete_hook rotate_hook_url"),
     (Bearer, "tasks.read", AnyLabel, "list_monitors"),
@@ -161,6 +168,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
          GET:/alerts/csv GET:/hooks GET:/notifications GET:/notifications/csv",
     ),
     (Cookie, "tasks.read cluster.manage", NoLimits, "GET:/cluster GET:/cluster/csv"),
+    (Cookie, "agents.read", NoLimits, "GET:/hosts"),
+    (Cookie, "agents.drain", NoLimits, "POST:/hosts/{name}/drain POST:/hosts/{name}/undrain"),
     (Cookie, "tasks.create", NoLimits, "GET:/tasks/new POST:/tasks/new"),
     (Cookie, CHANGE, NoLimits, "GET:/tasks/{id}/edit POST:/tasks/{id}/edit"),
     (
@@ -193,13 +202,15 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
 /// The permissions of a built-in role.
 pub(super) fn permissions_of(role: &str) -> Vec<&'static str> {
     let (below, own) = match role {
-        "viewer" => (None, "tasks.read"),
+        "viewer" => (None, "tasks.read agents.read"),
         "editor" => (Some("viewer"), "tasks.create tasks.change-own tasks.operate-own"),
-        "operator" => (Some("editor"), "tasks.operate queues.manage events.publish queues.work"),
+        "operator" => {
+            (Some("editor"), "tasks.operate queues.manage events.publish queues.work agents.use agents.drain")
+        }
         "admin" => (
             Some("operator"),
             "tasks.change audit.read secrets.manage tokens.manage notifications.manage calendars.manage \
-             limits.manage legal-holds.manage hooks.manage",
+             limits.manage legal-holds.manage hooks.manage agents.manage",
         ),
         "cluster-admin" => (None, "cluster.manage audit.read-all"),
         other => panic!("{other} is not a built-in role"),

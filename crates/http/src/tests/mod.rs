@@ -1,5 +1,7 @@
 //! Black-box tests of the API, on an in-memory node. Each test checks one claim.
 
+mod agent_administration;
+mod agent_protocol;
 mod applying;
 mod bulk;
 mod calendars;
@@ -14,6 +16,7 @@ mod forecast;
 mod forwarding;
 mod gates;
 mod hooks;
+mod host_runs;
 mod leasing;
 mod matrix;
 mod middleware;

@@ -95,6 +95,10 @@ impl AccessService<'_> {
             self.require_format(KEY_LIMITS_FORMAT, "API keys that are limited to queues, labels or calls")
                 .await?;
         }
+        if !input.limits.host_labels.is_empty() {
+            self.require_format(escapement_domain::agent::FORMAT, "API keys that are limited to host labels")
+                .await?;
+        }
         let text = ApiKeyText::fresh(self.entropy());
         let key = ApiKey {
             name: input.name.clone(),

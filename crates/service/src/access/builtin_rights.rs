@@ -132,7 +132,7 @@ impl Origin {
         let mut limits = self.key.as_ref().map(|key| key.limits.clone()).unwrap_or_default();
         // Calls name operations of the API, and a builtin makes none.
         limits.calls.clear();
-        let reaches_tasks = !limits.restricts_resources() || !limits.labels.is_empty();
+        let reaches_tasks = !limits.restricts_resources() || limits.selects_tasks();
         let is_own_key = |author: &Author| self.key.is_some() && author.subject == self.owner;
         if let Some(author) = self.author().filter(|author| reaches_tasks && !is_own_key(author)) {
             limits.labels.extend(author.labels.iter().cloned());

@@ -70,6 +70,10 @@ request_body! {
         /// The key can only access tasks that have all of these labels.
         #[schema(example = json!({"team": "qa"}))]
         labels: BTreeMap<String, String> = optional(labels) or BTreeMap::new(),
+        /// The key can only access tasks whose every `hosts.match` includes all of these labels. With `labels`, it can
+        /// also access tasks without `hosts`.
+        #[schema(example = json!({"role": "web"}))]
+        host_labels: BTreeMap<String, String> = optional(escapement_documents::tasks::labels) or BTreeMap::new(),
         /// The operation ids that the key may call. If empty, all that its roles allow.
         #[schema(example = json!(["run_task", "get_execution"]))]
         calls: Vec<Arc<str>> as Vec<String> = optional(calls) or Vec::new(),
@@ -164,7 +168,12 @@ fn owners(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<st
 /// All validation errors, at least one.
 pub fn api_key(node: Node<'_>, custom: &CustomRoles) -> Result<service::ApiKeyInput, Vec<ValidationError>> {
     let body = read::document(node, |field, errors| WantedApiKey::read(field, custom, errors))?;
-    let limits = KeyLimits { queues: body.queues, labels: key_labels(&body.labels), calls: body.calls };
+    let limits = KeyLimits {
+        queues: body.queues,
+        labels: key_labels(&body.labels),
+        calls: body.calls,
+        host_labels: key_labels(&body.host_labels),
+    };
     Ok(service::ApiKeyInput {
         name: body.name.into(),
         roles: body.roles,

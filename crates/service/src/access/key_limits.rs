@@ -1,4 +1,4 @@
-//! The scope of an API key that is limited to labels and queues. Anything outside it appears not to exist,
+//! The scope of an API key that is limited to labels, host labels and queues. Anything outside it appears not to exist,
 //! like another tenant's objects.
 
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
 
 use super::AccessService;
+use super::host_limits::{allows_hosts_of, beyond_host_labels};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
@@ -29,7 +30,7 @@ impl Caller {
 
     /// Whether a task is in the caller's scope.
     pub(crate) fn reaches(&self, task: &Task) -> bool {
-        self.limits().is_none_or(|limits| limits.allows_task(&task.rules))
+        self.limits().is_none_or(|limits| limits.allows_task(&task.rules) && allows_hosts_of(limits, task))
     }
 
     /// Whether a queue is in the caller's scope.
@@ -125,6 +126,11 @@ impl AccessService<'_> {
             let labels: Vec<&str> = limits.labels.iter().map(|label| &**label).collect();
             let detail = format!("this API key can only write tasks with the labels {}", labels.join(", "));
             errors.push(ValidationError { pointer: format!("{pointer}/labels"), detail });
+        }
+        for place in beyond_host_labels(limits, definition) {
+            let labels = limits.host_labels.join(", ");
+            let detail = format!("this API key can only write tasks whose `hosts.match` includes {labels}");
+            errors.push(ValidationError { pointer: format!("{pointer}{place}"), detail });
         }
         let awaited = rules.after.iter().flat_map(|after| &after.tasks);
         let is_named = |task: &TaskId| names.values().any(|tasks| tasks.contains(task));

@@ -2,6 +2,7 @@
 
 pub(crate) mod api_keys;
 pub(crate) mod builtin_rights;
+pub(crate) mod host_limits;
 pub mod input;
 pub(crate) mod key_limits;
 pub(crate) mod revoked_tokens;

@@ -1,6 +1,7 @@
 //! The reason that a message gives for an event.
 
 use escapement_domain::activity::{Activity, ActivityKind};
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::event::{Event, PlacementEvent, RequeueCause};
 use escapement_domain::record::Record;
@@ -46,6 +47,15 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Workflow(WorkflowEvent::ApprovalDecided { name, comment, .. }, _) => {
             let comment = comment.as_ref().map(|comment| format!(" ({comment})")).unwrap_or_default();
             format!("step {name}, by {}{comment}", record.header.actor)
+        }
+        Event::Agent(AgentEvent::Contact { name, is_reachable: false, .. }, _) => {
+            format!(
+                "host {name} has been silent for longer than lost_after; the attempt may still be running"
+            )
+        }
+        Event::Agent(AgentEvent::Contact { name, .. }, _) => format!("host {name}"),
+        Event::Agent(AgentEvent::Labelled { .. } | AgentEvent::Revoked { .. }, _) => {
+            format!("by {}", record.header.actor)
         }
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),

@@ -31,7 +31,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 70] = [
+pub const EVENTS: [&str; 77] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -102,6 +102,13 @@ pub const EVENTS: [&str; 70] = [
     APPROVAL_REQUESTED,
     "ApprovalGranted",
     "ApprovalRejected",
+    "AgentJoined",
+    "AgentLabelled",
+    "AgentRevoked",
+    "AgentOffline",
+    "AgentOnline",
+    "AttemptUnreachable",
+    "AttemptReachable",
 ];
 
 /// Selects the events that a notification reports.
@@ -215,6 +222,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/deadline.rs"),
             include_str!("../../../../actors/domain/src/incident/event.rs"),
             include_str!("../../../../actors/domain/src/workflow/messages.rs"),
+            include_str!("../../../../actors/domain/src/agent/messages.rs"),
         ]
         .concat();
         for event in EVENTS.iter().filter(|event| ![RECOVERED, LATE].contains(*event)) {

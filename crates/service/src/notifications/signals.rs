@@ -3,6 +3,8 @@
 //! Invariant: the end of a problem is passed on whatever the rule selects now, so changing a rule or a task's
 //! labels cannot leave an incident open.
 
+mod agents;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,13 +49,14 @@ const NOTICES_PER_BATCH_MAX: usize = 20;
 /// The event types that a notification must read.
 pub(super) fn event_types(rule: &Rule, tracker: &Tracker) -> Vec<String> {
     let starts = watches_starts(rule, tracker).then_some("TaskStarted");
-    rule.events.iter().map(String::as_str).chain(ALWAYS_READ).chain(starts).map(str::to_owned).collect()
+    let always = ALWAYS_READ.into_iter().chain(agents::EVENT_TYPES);
+    rule.events.iter().map(String::as_str).chain(always).chain(starts).map(str::to_owned).collect()
 }
 
 /// Whether notifications ignore an event: a workflow has one incident, which follows its runs and not their steps.
-/// An approval belongs to a step too, but nothing else would announce it.
+/// An approval or a loss of contact belongs to a step too, but nothing else would announce it.
 pub(super) fn is_reported_by_its_run(event: &Event) -> bool {
-    event.is_of_step() && !matches!(event, Event::Workflow(..))
+    event.is_of_step() && !matches!(event, Event::Workflow(..) | Event::Agent(..))
 }
 
 fn watches_starts(rule: &Rule, tracker: &Tracker) -> bool {
@@ -118,10 +121,12 @@ impl<'a> Translator<'a> {
     }
 
     pub(super) async fn read(&mut self, record: &Record) {
+        self.read_end_of_attempt(record);
         if is_reported_by_its_run(&record.event) {
             return;
         }
         let is_handled = match &record.event {
+            Event::Agent(event, _) => return self.read_agent(record, event),
             Event::Alert(event) => self.read_alert(record, event),
             Event::Placement(event) => self.read_placement(record, event),
             Event::Notification(event) => self.read_delivery(record, event),

@@ -18,6 +18,7 @@ use escapement_security::{Permission, Principal, Reference, references};
 use super::TaskService;
 use super::redaction::texts;
 use crate::access::builtin_rights::missing_rights;
+use crate::access::host_limits::missing_host_rights;
 use crate::caller::Caller;
 
 /// The format version that introduced authors and secret scopes.
@@ -102,7 +103,7 @@ impl TaskService<'_> {
             }
             author = Some(with_permissions(&caller.principal));
         }
-        if action.leaves().any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_))) {
+        if action.leaves().any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_) | Action::Container(..))) {
             let user = self.secret_service().secret_user(caller, owner);
             errors.extend(self.secret_service().secrets_out_of_scope(
                 caller.tenant(),
@@ -122,6 +123,7 @@ impl TaskService<'_> {
                 None => (!is_implied).then_some(user),
             };
         }
+        errors.extend(missing_host_rights(&caller.principal, definition, pointer));
         if errors.is_empty() { Ok(author) } else { Err(errors) }
     }
 

@@ -173,10 +173,16 @@ fn write_line(text: &mut String, line: &str) {
 
 /// What the subjects of an event type are.
 fn noun(event: &str) -> &'static str {
-    [("Alert", "alert"), ("Queue", "queue"), ("Breaker", "target"), ("Destination", "notification")]
-        .into_iter()
-        .find_map(|(prefix, noun)| event.starts_with(prefix).then_some(noun))
-        .unwrap_or("task")
+    [
+        ("Agent", "agent"),
+        ("Alert", "alert"),
+        ("Queue", "queue"),
+        ("Breaker", "target"),
+        ("Destination", "notification"),
+    ]
+    .into_iter()
+    .find_map(|(prefix, noun)| event.starts_with(prefix).then_some(noun))
+    .unwrap_or("task")
 }
 
 /// The verb phrase for an event type, in the singular.
@@ -204,6 +210,13 @@ fn verb_phrase(event: &str) -> &str {
         "AlertSettled" => "is no longer firing",
         "QueueUnattended" => "has no worker",
         "QueueAttended" => "is no longer waiting for a worker",
+        "AgentJoined" => "joined",
+        "AgentLabelled" => "was relabelled",
+        "AgentRevoked" => "was revoked",
+        "AgentOffline" => "is offline",
+        "AgentOnline" => "is online again",
+        "AttemptUnreachable" => "is out of contact",
+        "AttemptReachable" => "is in contact again",
         "BreakerOpened" => "is blocked by its circuit breaker",
         "BreakerHalfOpened" => "is being probed by its circuit breaker",
         "BreakerClosed" => "is no longer blocked by its circuit breaker",

@@ -18,8 +18,11 @@ const KEY_CHARS_MAX: usize = 255;
 
 /// Event types that must not page anyone. Outside an incident they resolve nothing either: their key would be
 /// that of the task's failure, which may still be open.
-const GOOD_NEWS: [&str; 11] = [
+const GOOD_NEWS: [&str; 14] = [
+    "AgentJoined",
+    "AgentOnline",
     "AlertDeleted",
+    "AttemptReachable",
     "BackfillEnded",
     "BreakerClosed",
     "BreakerHalfOpened",

@@ -1,0 +1,110 @@
+//! Validates the names and labels of agents, and join tokens.
+
+use std::collections::BTreeMap;
+
+use escapement_documents::tasks::labels;
+use escapement_domain::agent::Labels;
+use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
+use escapement_domain::timestamp::Span;
+use escapement_formats::json::{Node, ValidationError, read, request_body};
+use utoipa::ToSchema;
+
+/// Default lifetime of a join token.
+const TOKEN_LIFETIME: Span = Span::hours(1);
+/// Maximum lifetime of a join token.
+const TOKEN_LIFETIME_MAX: Span = Span::hours(24 * 366);
+/// Maximum uses of a join token. Short-lived hosts may use one token for more agents than exist at once.
+const TOKEN_USES_MAX: u32 = 50 * AGENTS_MAX as u32;
+
+request_body! {
+    /// A request to create a join token.
+    #[derive(Debug, ToSchema)]
+    pub struct WantedJoinToken("a join token") {
+        /// The labels of the agents that join with it.
+        #[schema(example = json!({"role": "web"}))]
+        labels: BTreeMap<String, String> = optional(labels) or BTreeMap::new(),
+        /// Its lifetime, at most 366 days. Default: `1h`.
+        #[schema(example = "1h")]
+        expires: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=TOKEN_LIFETIME_MAX)),
+        /// How many agents may join with it. Default: 1.
+        #[schema(minimum = 1, maximum = 1_000_000)]
+        uses: Option<u32> = optional(read::integer(1..=TOKEN_USES_MAX)),
+    }
+}
+
+request_body! {
+    /// The labels of an agent.
+    #[derive(Debug, ToSchema)]
+    pub struct WantedAgentLabels("the labels of an agent") {
+        /// They replace all of its labels.
+        #[schema(example = json!({"role": "web"}))]
+        labels: BTreeMap<String, String> = required(labels),
+    }
+}
+
+/// The settings of a new join token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinTokenInput {
+    /// The labels of the agents that join with it.
+    pub labels: Labels,
+    /// Its lifetime.
+    pub lifetime: Span,
+    /// How many agents may join with it.
+    pub uses: u32,
+}
+
+/// Validates the name of an agent. It begins with a letter or digit, because it is used in paths and arguments.
+///
+/// # Errors
+/// A validation error at `/name` that says what is allowed.
+pub fn check_name(name: &str) -> Result<(), ValidationError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    if starts_well && name.len() <= AGENT_NAME_BYTES_MAX && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    let detail = format!(
+        "an agent's name has 1 to {AGENT_NAME_BYTES_MAX} letters, digits, `.`, `-` and `_`, and begins with a letter or digit"
+    );
+    Err(ValidationError { pointer: "/name".into(), detail })
+}
+
+/// Parses the settings of a new join token.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn join_token(node: Node<'_>) -> Result<JoinTokenInput, Vec<ValidationError>> {
+    let body = read::document(node, WantedJoinToken::read)?;
+    Ok(JoinTokenInput {
+        labels: shared(body.labels),
+        lifetime: body.expires.unwrap_or(TOKEN_LIFETIME),
+        uses: body.uses.unwrap_or(1),
+    })
+}
+
+/// Parses the labels of an agent.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn agent_labels(node: Node<'_>) -> Result<Labels, Vec<ValidationError>> {
+    read::document(node, WantedAgentLabels::read).map(|body| shared(body.labels))
+}
+
+fn shared(labels: BTreeMap<String, String>) -> Labels {
+    labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_a_short_host_name() {
+        for name in ["web-1", "db_2.example.com", "7", &"a".repeat(AGENT_NAME_BYTES_MAX)] {
+            assert!(check_name(name).is_ok(), "{name}");
+        }
+        for name in ["", "..", "-a", "a/b", "a b", "wéb", &"a".repeat(AGENT_NAME_BYTES_MAX + 1)] {
+            assert!(check_name(name).is_err(), "{name}");
+        }
+    }
+}

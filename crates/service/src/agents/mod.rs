@@ -1,0 +1,15 @@
+//! Agents: their join tokens, their administration, and the requests that they send.
+
+pub mod gateway;
+pub mod input;
+mod inventory;
+mod join_tokens;
+
+pub use self::gateway::LocalCluster;
+pub use input::check_name;
+pub use inventory::{AgentAttemptView, AgentView};
+
+crate::feature::feature_service! {
+    /// Agents and their join tokens.
+    AgentService, agent_service
+}

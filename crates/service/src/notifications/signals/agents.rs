@@ -1,0 +1,90 @@
+//! The incidents of agents that are offline, and of attempts that are out of contact.
+
+use std::sync::Arc;
+
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::codec::Since;
+use escapement_domain::event::Event;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::incident::{Detail, Kind, Subject};
+use escapement_domain::record::Record;
+
+use super::{RECOVERED, Translator};
+
+/// The event types that start and end these incidents, besides the failures and successes that are always read.
+pub(super) const EVENT_TYPES: [&str; 8] = [
+    "AgentOffline",
+    "AgentOnline",
+    "AgentRevoked",
+    "AttemptUnreachable",
+    "AttemptReachable",
+    "TaskRetry",
+    "TaskRequeued",
+    "TaskCancelled",
+];
+
+fn of_attempt(task: TaskId, execution: ExecutionId) -> Subject {
+    Subject { part: execution.to_string().into(), ..Subject::of_task(task, Kind::Unreachable(Since)) }
+}
+
+impl Translator<'_> {
+    pub(super) fn read_agent(&mut self, record: &Record, event: &AgentEvent) {
+        let named = |name: &Arc<str>| Detail { name: name.clone(), ..self.detail(record) };
+        let of_agent = |name: &Arc<str>| Subject::named(Kind::Agent(Since), name.clone());
+        let (subject, detail, is_start) = match event {
+            AgentEvent::Connection { name, is_online: false } if self.is_drained(record, name) => return,
+            AgentEvent::Connection { name, is_online } => (of_agent(name), named(name), !is_online),
+            AgentEvent::Revoked { name } => (of_agent(name), named(name), false),
+            AgentEvent::Contact { task, execution, is_reachable, .. } => {
+                (of_attempt(*task, *execution), self.detail(record), !is_reachable)
+            }
+            AgentEvent::Joined { name, .. } | AgentEvent::Labelled { name, .. } => {
+                let detail = named(name);
+                return self.notice(record, Some(detail));
+            }
+            _ => return,
+        };
+        // A rule that reports lost attempts, as the default one does, reports lost contact too.
+        let implied_by = if is_start { "TaskLost" } else { RECOVERED };
+        let is_selected = self.rule.notifies_on(event.name()) || self.rule.notifies_on(implied_by);
+        if is_start {
+            if is_selected {
+                self.problem(record, subject, detail, true);
+            }
+        } else if self.has_incident(&subject) {
+            self.clear(record, subject, detail, is_selected);
+        } else {
+            self.notice(record, Some(detail));
+        }
+    }
+
+    /// An unreachable attempt can end without being reachable first, for example by a late result.
+    pub(super) fn read_end_of_attempt(&mut self, record: &Record) {
+        let (Event::TaskCompleted { task, execution, .. }
+        | Event::TaskFailed { task, execution, .. }
+        | Event::TaskTimedOut { task, execution, .. }
+        | Event::TaskLost { task, execution, .. }
+        | Event::TaskCancelled { task, execution, .. }
+        | Event::TaskRetry { task, execution, .. }
+        | Event::TaskRequeued { task, execution, .. }) = &record.event
+        else {
+            return;
+        };
+        let subject = of_attempt(*task, *execution);
+        if self.has_incident(&subject) {
+            let reason = "the unreachable attempt has ended".into();
+            let detail = Detail { event: "IncidentResolved".into(), reason, ..self.detail(record) };
+            let announce = self.rule.notifies_on("AttemptReachable") || self.rule.notifies_on(RECOVERED);
+            self.clear(record, subject, detail, announce);
+        }
+    }
+
+    /// A drained agent is expected to go offline for maintenance.
+    fn is_drained(&self, record: &Record, name: &Arc<str>) -> bool {
+        let id = (record.header.tenant, name.clone());
+        self.service
+            .deps
+            .machine
+            .read(|replica| replica.agents().get(&id).is_some_and(|agent| agent.is_drained))
+    }
+}
