@@ -121,11 +121,16 @@ impl DispatcherActor {
         }
         self.renewals += 1;
         let sent_draining = self.draining.is_some();
+        let mut offers = self.dependencies.offers.clone();
+        // Peers of an older release cannot decode images. A later renewal adds them to the worker.
+        if self.dependencies.machine.read(|replica| replica.format()) < escapement_domain::agent::FORMAT {
+            offers.images.clear();
+        }
         let renewal = self.dependencies.leader.renew(Renewal {
             node: self.dependencies.node,
             incarnation,
             slots: self.dependencies.slots,
-            offers: self.dependencies.offers.clone(),
+            offers,
             draining: sent_draining,
             wall_clock: self.dependencies.clock.now(),
         });
@@ -273,7 +278,7 @@ impl DispatcherActor {
     fn executor(&self, action: &Action) -> Option<std::sync::Arc<dyn Executor>> {
         match action {
             Action::Http(_) => Some(self.dependencies.executors.http.clone()),
-            Action::Process(_) => Some(self.dependencies.executors.process.clone()),
+            Action::Process(_) | Action::Container(..) => Some(self.dependencies.executors.process.clone()),
             Action::Builtin { .. } => Some(self.dependencies.executors.builtin.clone()),
             Action::Queue { .. } | Action::Workflow { .. } => None,
         }

@@ -43,6 +43,7 @@ use rustix::io::Errno;
 use rustix::process::{self, Pid, Signal, WaitStatus};
 use serde::{Deserialize, Serialize};
 
+use super::container::ContainerHandle;
 use super::removal::remove;
 use super::user::RunAs;
 use super::{descriptors, umask};
@@ -93,6 +94,8 @@ pub(crate) struct Launch {
     pub(crate) last_resort_ms: u64,
     /// The files to send after the final message, if any.
     pub(crate) wanted: Option<Wanted>,
+    /// The container that the program starts. It is removed when the program has ended.
+    pub(crate) container: Option<ContainerHandle>,
 }
 
 impl Launch {
@@ -148,6 +151,8 @@ pub(crate) enum GuardianMessage {
     Ended,
     /// These leftover processes did not exit in time and were killed.
     Left(Vec<String>),
+    /// The container could not be removed, for this reason.
+    ContainerLeft(String),
     /// Resource usage of the whole process tree.
     Used(Usage),
     /// The program's failed-items file, possibly truncated.
@@ -218,6 +223,9 @@ fn guard() -> ExitCode {
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
+    if let Some(Err(error)) = launch.container.as_ref().map(ContainerHandle::remove) {
+        let _ = send_message(&mut to_node, &GuardianMessage::ContainerLeft(error));
+    }
     // Sending fails only if the node is gone, and the node reports anything that cannot be removed.
     if let Some((wanted, directory)) = collection.filter(|_| last.is_exit()) {
         let _ = close_output();
@@ -248,7 +256,10 @@ fn send_message(node: &mut UnixStream, message: &GuardianMessage) -> io::Result<
 
 /// Starts the program.
 fn spawn_program(launch: &Launch, group: Option<&Group>) -> io::Result<std::process::Child> {
-    process::set_child_subreaper(Some(process::getpid()))?;
+    // An engine's helper processes must survive it: they clean up after the container, or serve others too.
+    if launch.container.is_none() {
+        process::set_child_subreaper(Some(process::getpid()))?;
+    }
     starter(launch, group).spawn()
 }
 
@@ -308,7 +319,8 @@ fn supervise(
     }
     family.kill()?;
     let status = family.status()?;
-    if let Some(used) = used() {
+    // A container is not a descendant, and the usage of the engine's client would be misleading.
+    if let Some(used) = used().filter(|_| launch.container.is_none()) {
         let _ = send_message(node, &GuardianMessage::Used(used));
     }
     for message in file_messages(launch) {

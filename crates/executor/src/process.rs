@@ -12,6 +12,7 @@ mod artifacts;
 mod end;
 mod environment;
 mod pattern;
+mod program;
 mod rules;
 
 use std::io;
@@ -26,7 +27,7 @@ use escapement_actors::ports::{
     ArtifactWriter, AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::task::action::Action;
 use escapement_security::reloadable::Reloadable;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, select};
@@ -39,20 +40,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
+use super::container::ContainerHandle;
 use super::junit::ReportReader;
-use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Limits, Stop, Wanted};
+use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
-use super::users::Identity;
-use super::{ExecutorError, descriptors, failed, failure, items, umask};
+use super::{ExecutorError, failed, failure, items};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{Receiver, fetch_inputs};
 use end::{Stopped, end};
-use environment::{chosen_directory, environment};
 pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
+use program::Program;
 pub(super) use rules::ResolvedRules;
 
 /// Grace period after the SIGTERM on timeout.
@@ -85,7 +86,7 @@ impl Default for LauncherCommand {
     }
 }
 
-/// Runs [`Action::Process`].
+/// Runs [`Action::Process`] and [`Action::Container`].
 #[derive(Clone)]
 pub struct ProcessExecutor(Arc<Inner>);
 
@@ -160,10 +161,13 @@ fn remove_or_warn(directory: &Path) {
     }
 }
 
-/// Removes a working directory on a separate thread, so that nothing else is blocked.
-async fn remove_in_background(directory: PathBuf) {
+/// Removes a working directory and a container on a separate thread, so that nothing else is blocked.
+async fn remove_in_background(directory: PathBuf, container: Option<ContainerHandle>) {
     let (done, is_done) = oneshot::channel();
     let work = move || {
+        if let Some(Err(error)) = container.as_ref().map(ContainerHandle::remove) {
+            tracing::warn!("{error}; remove it manually");
+        }
         remove_or_warn(&directory);
         let _ = done.send(());
     };
@@ -195,61 +199,35 @@ impl MaskingExecutor for ProcessExecutor {
         let inner = Arc::clone(&self.0);
         let rules = self.0.rules.get();
         Box::pin(async move {
-            let Action::Process(action) = &order.action else {
-                return failed("this executor runs programs only").into();
+            let limits = match &order.action {
+                Action::Process(action) => &action.limits,
+                Action::Container(action, _) => &action.limits,
+                _ => return failed("this executor runs programs and containers only").into(),
             };
             let transcript = Transcript::masked(
                 output,
                 Arc::clone(&inner.clock),
-                rules.output_limit(action),
+                rules.output_limit(limits),
                 secrets.mask,
             );
-            let refuse = |class, error: String| -> AttemptEnd {
-                transcript.system(error.clone());
-                failure(class, error).into()
-            };
-            let allowed = rules
-                .policy
-                .check(&action.program)
-                .and_then(|()| action.env.keys().try_for_each(|name| rules.env_deny.check(name)));
-            let chosen = || rules.identities.of(&order.tenant, action.user.as_deref());
-            let identity = match allowed.and_then(|()| chosen()) {
-                Ok(identity) => identity,
-                Err(error) => return refuse(FailureClass::NotAllowed, error).into(),
-            };
             let attempt = format!("{}-{}-{}", order.execution, order.attempt, order.fencing_token);
-            let directory = inner.work.join(attempt);
-            let program = Program { order: &order, action, identity, directory: &directory, rules: &rules };
+            let directory = inner.work.join(&attempt);
+            let program = match Program::allowed(&order, &rules, &attempt, &directory) {
+                Ok(program) => program,
+                Err(error) => {
+                    transcript.system(error.clone());
+                    return AttemptEnd::from(failure(FailureClass::NotAllowed, error)).into();
+                }
+            };
             let mut prepared = DirectoryGuard(Some(&directory));
             let end = inner.run(&program, &mut prepared, cancel, &transcript).await;
             prepared.0 = None;
             drop(prepared);
             // The guardian has removed it, unless it was killed or never started.
             if directory.exists() {
-                remove_in_background(directory).await;
+                remove_in_background(directory.clone(), program.container()).await;
             }
             end
-        })
-    }
-}
-
-/// A program that this node allows, with its user and the attempt's directory.
-struct Program<'a> {
-    order: &'a AttemptOrder,
-    action: &'a ProcessAction,
-    identity: &'a Identity,
-    directory: &'a Path,
-    rules: &'a ResolvedRules,
-}
-
-impl Program<'_> {
-    fn wanted(&self) -> Option<Wanted> {
-        let ProcessAction { artifacts, junit, .. } = self.action;
-        let bytes_max = self.rules.artifact_bytes;
-        (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
-            artifacts: artifacts.clone(),
-            junit: junit.clone(),
-            bytes_max,
         })
     }
 }
@@ -356,13 +334,14 @@ impl Attempt {
         start_permit: Option<OwnedSemaphorePermit>,
         left: Duration,
     ) -> io::Result<Self> {
-        let Program { order, action, identity, directory, .. } = *program;
+        let Program { identity, directory, .. } = *program;
         let run = Launch::working_directory(directory);
         // Synchronous, because a background task would continue after this future is dropped.
         std::fs::create_dir_all(&run)?;
         if let Some(run_as) = identity.run_as {
             [directory, &run].into_iter().try_for_each(|directory| run_as.own(directory))?;
         }
+        let launch = program.launch(inner, left.saturating_add(GRACE_AT_TIMEOUT + GUARDIAN_MARGIN))?;
         let (here, there) = UnixStream::pair()?;
         let there = there.into_std()?;
         there.set_nonblocking(false)?;
@@ -377,29 +356,6 @@ impl Attempt {
             .process_group(0)
             .spawn()?;
         let (from_guardian, mut to_guardian) = here.into_split();
-        let name = directory.file_name().and_then(|name| name.to_str());
-        let env = environment(order, action, &identity.account, directory);
-        let launch = Launch {
-            chosen_directory: chosen_directory(action, &env),
-            arguments: inner.launcher.arguments.clone(),
-            program: action.program.clone(),
-            args: action.args.clone(),
-            env,
-            stdin: action.stdin.clone(),
-            limits: Limits {
-                memory: action.limits.memory,
-                cpu_seconds: action.limits.cpu_time.map(|time| time.0.div_ceil(1_000).max(1)),
-                open_files: action.limits.open_files,
-                processes: action.limits.processes,
-            },
-            open_files: descriptors::original_limit(),
-            umask: umask::original_umask(),
-            run_as: identity.run_as,
-            memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
-            directory: directory.to_path_buf(),
-            last_resort_ms: millis(left.saturating_add(GRACE_AT_TIMEOUT + GUARDIAN_MARGIN)),
-            wanted: program.wanted(),
-        };
         let mut line = serde_json::to_vec(&launch)?;
         line.push(b'\n');
         to_guardian.write_all(&line).await?;
@@ -452,6 +408,10 @@ impl Attempt {
                         stopped = stopped.map(|_| Stopped::AfterExit);
                     }
                     Some(GuardianMessage::Left(killed)) => transcript.system(leftovers_message(&killed)),
+                    Some(GuardianMessage::ContainerLeft(error)) => {
+                        tracing::warn!("{error}; remove it manually");
+                        transcript.system(error);
+                    }
                     Some(GuardianMessage::Used(used)) => usage = Some(used),
                     Some(GuardianMessage::FailedItems(text)) => match parse_file(items::of_file, text, transcript) {
                         Ok(items) => failed_items = Some(items),

@@ -118,6 +118,7 @@ impl Executor for SecretInjector {
             match &mut action {
                 Action::Http(action) => substitution.apply_to_call(action)?,
                 Action::Process(action) => substitution.apply_to_program(action)?,
+                Action::Container(action, _) => substitution.apply_to_container(action)?,
                 Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
             }
             Ok(substitution.finish())

@@ -1,4 +1,4 @@
-//! Imports Kubernetes CronJobs. Tasks start programs, so containers are run with `docker run`.
+//! Imports Kubernetes CronJobs. A pod becomes a `docker run` command or a container action.
 
 mod container;
 #[cfg(test)]
@@ -26,9 +26,22 @@ const METADATA_REASON: &str = "only the CronJob's own labels are kept";
 /// Converts the CronJobs in YAML or JSON files to tasks. `zone` applies to schedules that name none.
 #[must_use]
 pub fn convert_kubernetes(files: &[SourceFile], zone: &str) -> Conversion {
+    convert_files(files, zone, container::action)
+}
+
+/// Like [`convert_kubernetes`], but the tasks have container actions.
+#[must_use]
+pub fn convert_kubernetes_to_containers(files: &[SourceFile], zone: &str) -> Conversion {
+    convert_files(files, zone, container::container_action)
+}
+
+/// Converts a pod to an action.
+type PodConverter = fn(Entry<'_>) -> Result<Value, Refusal>;
+
+fn convert_files(files: &[SourceFile], zone: &str, action: PodConverter) -> Conversion {
     let mut conversion = Conversion::default();
     for file in files {
-        let mut importer = Importer { file: &file.path, zone, former_names: FormerNames::default() };
+        let mut importer = Importer { file: &file.path, zone, action, former_names: FormerNames::default() };
         for_each_document(file, &mut conversion, |object, conversion| {
             importer.object(object, None, conversion);
         });
@@ -40,7 +53,8 @@ pub fn convert_kubernetes(files: &[SourceFile], zone: &str) -> Conversion {
 #[must_use]
 pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
     let mut conversion = Conversion::default();
-    let mut importer = Importer { file: PARSED_INPUT, zone, former_names: FormerNames::default() };
+    let action = container::action;
+    let mut importer = Importer { file: PARSED_INPUT, zone, action, former_names: FormerNames::default() };
     for object in objects.iter().filter(|object| !object.is_null()) {
         importer.object(&Node::from_json(object), None, &mut conversion);
     }
@@ -50,6 +64,7 @@ pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
 struct Importer<'a> {
     file: &'a str,
     zone: &'a str,
+    action: PodConverter,
     former_names: FormerNames,
 }
 
@@ -89,7 +104,7 @@ impl Importer<'_> {
         let pod = object.get("spec").get("jobTemplate").get("spec").get("template").get("spec");
         let had_task = !pod.get("containers").nodes().is_empty();
         let former_name = if had_task { self.former_names.assign(own_name) } else { None };
-        match task(object, &name, self.zone) {
+        match task(object, &name, self.zone, self.action) {
             Ok(definition) => {
                 node.report(self.file, &name, conversion);
                 conversion.add(ConvertedTask { at: node.location(self.file), definition, former_name });
@@ -99,7 +114,7 @@ impl Importer<'_> {
     }
 }
 
-fn task(object: Entry<'_>, name: &str, zone: &str) -> Result<Value, Refusal> {
+fn task(object: Entry<'_>, name: &str, zone: &str, action: PodConverter) -> Result<Value, Refusal> {
     let spec = object.get("spec");
     let job = spec.get("jobTemplate").get("spec");
     let pod = job.get("template").get("spec");
@@ -113,7 +128,7 @@ fn task(object: Entry<'_>, name: &str, zone: &str) -> Result<Value, Refusal> {
     let mut task = json!({
         "name": name,
         "trigger": trigger(spec, zone)?,
-        "action": container::action(pod)?,
+        "action": action(pod)?,
         "timeout": deadline(pod, TIMEOUT_MAX).unwrap_or_else(|| UNLIMITED.into()),
         "overlap": overlap.unwrap_or("allow"),
         "retry": { "max_attempts": attempts(job.get("backoffLimit"), DEFAULT_BACKOFF_LIMIT) },

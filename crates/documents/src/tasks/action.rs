@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::container::{self, ContainerMount, ImagePull};
 use super::program::{self, PATH_BYTES_MAX, is_program};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
@@ -19,7 +20,7 @@ use super::{ValidationContext, http_call, names};
 
 /// The allowed lengths of a report's period.
 pub const REPORT_PERIODS: RangeInclusive<Span> = Span::hours(1)..=Span::hours(92 * 24);
-const AVAILABLE: [&str; 5] = ["http", "process", "queue", "builtin", "workflow"];
+const AVAILABLE: [&str; 6] = ["http", "process", "queue", "builtin", "workflow", "container"];
 /// Maximum backups that one task keeps.
 const BACKUPS_KEPT_MAX: u64 = 10_000;
 
@@ -110,6 +111,30 @@ pub(crate) enum Action {
         #[schema(value_type = BTreeMap<String, WorkflowStep>)]
         steps: OrderedSteps,
     },
+    /// Runs a container on a host that allows its image.
+    Container {
+        /// The image, written as in the host's allow list.
+        #[schema(example = "docker.io/library/alpine:3.20")]
+        image: String,
+        /// The command and its arguments. Default: the image's.
+        #[serde(default)]
+        command: Vec<String>,
+        /// Replaces the image's entry point, and with it the image's command.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        entrypoint: Vec<String>,
+        /// Environment variables to set in addition to the scheduler's own. A value is a single line.
+        #[serde(default)]
+        env: BTreeMap<String, String>,
+        /// Paths of the host that it sees, at most 64, each with `source`, `target` and optionally `read_only`.
+        #[serde(default)]
+        mounts: Vec<ContainerMount>,
+        /// Its resource limits.
+        #[serde(default)]
+        limits: Limits,
+        /// When the image is downloaded. Default: `missing`.
+        #[serde(default)]
+        pull: ImagePull,
+    },
 }
 
 /// What ends an attempt of an HTTP action.
@@ -181,6 +206,15 @@ impl From<domain::Action> for Action {
                 parameters: json(parameters),
             },
             domain::Action::Workflow { steps, .. } => Self::Workflow { steps: steps.into() },
+            domain::Action::Container(container, _) => Self::Container {
+                image: container.image,
+                command: container.command,
+                entrypoint: container.entrypoint,
+                env: container.env,
+                mounts: container.mounts.into_iter().map(Into::into).collect(),
+                limits: container.limits.into(),
+                pull: container.pull.into(),
+            },
         }
     }
 }
@@ -232,6 +266,8 @@ fn read(
     let action = match name.as_str() {
         "http" => http_call::read(&mut fields, errors).map(domain::Action::Http),
         "process" => program::read(&mut fields, &kind, context, errors).map(domain::Action::Process),
+        "container" => container::read(&mut fields, context, errors)
+            .map(|container| domain::Action::Container(container, Since)),
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
         "workflow" => fields.required("steps", errors).and_then(|field| steps::read(&field, context, errors)),

@@ -2,7 +2,9 @@
 //!
 //! Any program can execute its input, so this recognises only the common shells, interpreters and wrappers.
 
-use escapement_domain::task::action::ProcessAction;
+use std::collections::BTreeMap;
+
+use escapement_domain::task::action::{ContainerAction, ProcessAction};
 use escapement_executor::value_references;
 use escapement_formats::json::ValidationErrors;
 
@@ -38,8 +40,28 @@ pub(super) fn check(action: &ProcessAction, pointer: &str, errors: &mut Validati
     if reads_code && action.stdin.as_deref().is_some_and(has_value) {
         errors.add(format!("{pointer}/stdin"), ADVICE);
     }
+    check_variables(&action.env, pointer, errors);
+}
+
+/// Checks a container action. The image's own entry point is unknown, so the first word counts as a program.
+pub(super) fn check_container(action: &ContainerAction, pointer: &str, errors: &mut ValidationErrors) {
+    let words: Vec<&str> = action.entrypoint.iter().chain(&action.command).map(String::as_str).collect();
+    let (code, _) = code_words(&words);
+    if let Some(index) =
+        words.iter().take(code).position(|word| has_value(word) && !is_assignment(&words, word))
+    {
+        let place = match index.checked_sub(action.entrypoint.len()) {
+            Some(index) => format!("{pointer}/command/{index}"),
+            None => format!("{pointer}/entrypoint/{index}"),
+        };
+        errors.add(place, ADVICE);
+    }
+    check_variables(&action.env, pointer, errors);
+}
+
+fn check_variables(env: &BTreeMap<String, String>, pointer: &str, errors: &mut ValidationErrors) {
     for name in CODE_VARIABLES {
-        if action.env.get(name).is_some_and(|text| has_value(text)) {
+        if env.get(name).is_some_and(|text| has_value(text)) {
             errors.add(
                 format!("{pointer}/env/{name}"),
                 format!("a value cannot choose programs through `{name}`"),

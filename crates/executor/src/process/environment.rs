@@ -24,7 +24,6 @@ pub(super) fn environment(
     account: &UserAccount,
     directory: &Path,
 ) -> BTreeMap<String, String> {
-    let text = |path: &Path| path.to_string_lossy().into_owned();
     let mut environment = action.env.clone();
     environment.retain(|name, _| !name.starts_with("ESCAPEMENT_"));
     // Without a home directory, `HOME` is the working directory.
@@ -39,6 +38,16 @@ pub(super) fn environment(
     for (name, value) in defaults {
         environment.entry(name.into()).or_insert(value);
     }
+    environment.extend(own_variables(order, directory));
+    environment
+}
+
+fn text(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}
+
+/// The scheduler's own variables. `directory` is where the program finds the attempt's files.
+pub(super) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<String, String> {
     let own = [
         ("ESCAPEMENT_IDEMPOTENCY_KEY", order.execution.to_string()),
         ("ESCAPEMENT_TASK_ID", order.task.to_string()),
@@ -50,7 +59,7 @@ pub(super) fn environment(
         ("ESCAPEMENT_FAILED_ITEMS_FILE", text(&Launch::failed_items(directory))),
         ("ESCAPEMENT_RESULT_FILE", text(&Launch::result(directory))),
     ];
-    environment.extend(own.map(|(name, value)| (name.to_owned(), value)));
+    let mut environment = BTreeMap::from(own.map(|(name, value)| (name.to_owned(), value)));
     environment.insert("ESCAPEMENT_OWNER".into(), order.owner.clone());
     if let Some(requester) = &order.requested_by {
         environment.insert("ESCAPEMENT_REQUESTED_BY".into(), requester.clone());

@@ -4,10 +4,10 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use escapement_domain::task::action::ProcessAction;
+use escapement_domain::task::action::ProcessLimits;
 
 use crate::users::Identities;
-use crate::{EnvDeny, ExecutorError, ProcessPolicy, ProcessRules};
+use crate::{ContainerRules, EnvDeny, ExecutorError, ProcessPolicy, ProcessRules};
 
 /// See the [module](self).
 pub(crate) struct ResolvedRules {
@@ -15,6 +15,7 @@ pub(crate) struct ResolvedRules {
     pub(super) env_deny: EnvDeny,
     pub(super) identities: Identities,
     pub(super) artifact_bytes: u64,
+    pub(super) containers: ContainerRules,
     output_bytes: usize,
     output_bytes_max: usize,
 }
@@ -22,19 +23,27 @@ pub(crate) struct ResolvedRules {
 impl ResolvedRules {
     /// Looks up the users and lets them traverse `work`.
     pub(super) fn new(rules: ProcessRules, work: &Path) -> Result<Self, ExecutorError> {
-        let ProcessRules { policy, env_deny, users, output_bytes, output_bytes_max, artifact_bytes } = rules;
+        let ProcessRules {
+            policy,
+            env_deny,
+            users,
+            output_bytes,
+            output_bytes_max,
+            artifact_bytes,
+            containers,
+        } = rules;
         if !users.is_node() {
             // Users can reach their own directory, but not list the others.
             let opened = std::fs::set_permissions(work, Permissions::from_mode(0o711));
             opened.map_err(|source| ExecutorError::Work { path: work.to_owned(), source })?;
         }
         let identities = Identities::find(&users, work)?;
-        Ok(Self { policy, env_deny, identities, artifact_bytes, output_bytes, output_bytes_max })
+        Ok(Self { policy, env_deny, identities, artifact_bytes, containers, output_bytes, output_bytes_max })
     }
 
     /// The output limit of an attempt, in bytes.
-    pub(super) fn output_limit(&self, action: &ProcessAction) -> usize {
+    pub(super) fn output_limit(&self, limits: &ProcessLimits) -> usize {
         let capped = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX).min(self.output_bytes_max);
-        action.limits.output.map_or(self.output_bytes, capped)
+        limits.output.map_or(self.output_bytes, capped)
     }
 }

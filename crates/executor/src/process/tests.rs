@@ -1,13 +1,14 @@
 //! Tests with real programs and guardians. This test binary acts as `escapement launch-process`.
 
 mod artifacts;
+mod containers;
 mod leftovers;
 
 use std::os::unix::fs::PermissionsExt as _;
 
 use escapement_actors::ports::AttemptFailure;
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::task::action::ProcessLimits;
+use escapement_domain::task::action::{ProcessAction, ProcessLimits};
 use escapement_domain::timestamp::{Span, Timestamp};
 use tempfile::TempDir;
 

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
-use escapement_domain::task::action::{HttpAction, ProcessAction};
+use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
 use escapement_security::{Reference, references};
 use serde::de::IgnoredAny;
 
@@ -138,6 +138,14 @@ impl<'a> Substitution<'a> {
         if let Some(stdin) = &mut action.stdin {
             let place = if self.is_json_with_values(stdin) { Place::JsonInput } else { Place::Verbatim };
             self.apply(stdin, place)?;
+        }
+        Ok(())
+    }
+
+    /// The image and the mounts take no references, because allow lists and placement depend on them.
+    pub(super) fn apply_to_container(&mut self, action: &mut ContainerAction) -> Result<(), Refusal> {
+        for text in action.entrypoint.iter_mut().chain(&mut action.command).chain(action.env.values_mut()) {
+            self.apply(text, Place::Argument)?;
         }
         Ok(())
     }

@@ -34,7 +34,7 @@ mod tests {
         assert!(schemas["WorkflowStep"].to_string().contains("schemas/StepAction"));
         assert!(!schemas["WorkflowStep"].to_string().contains("schemas/Action"));
         assert!(!schemas["StepAction"].to_string().contains(WORKFLOW));
-        assert_eq!(schemas["StepAction"]["oneOf"].as_array().map(Vec::len), Some(4));
+        assert_eq!(schemas["StepAction"]["oneOf"].as_array().map(Vec::len), Some(5));
         assert!(schemas["WorkflowStep"]["required"].is_null());
     }
 }

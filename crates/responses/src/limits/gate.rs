@@ -90,7 +90,8 @@ string_enum! {
 /// The circuit breaker of a target.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Breaker {
-    /// Its target, from the path: `http:` and a host, `process:` and a program, `queue:` and a queue, or
+    /// Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
+    /// image, `queue:` and a queue, or
     /// `builtin`.
     #[schema(example = "http:runner.example")]
     pub key: String,

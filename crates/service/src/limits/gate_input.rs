@@ -171,9 +171,14 @@ pub fn target(name: &str) -> Result<Arc<str>, ValidationError> {
         }
         Some(("queue", name)) => drop(queue(name)?),
         Some(("process", _)) => {}
+        Some(("container", image)) => {
+            if let Err(detail) = escapement_executor::check_image(image) {
+                return invalid(format!("`container:` must be followed by an image: {detail}"));
+            }
+        }
         None if name == "builtin" => {}
         _ => {
-            let kinds = "`http:` and a host, `process:` and a program, `queue:` and a queue, or `builtin`";
+            let kinds = "`http:` and a host, `process:` and a program, `container:` and an image, `queue:` and a queue, or `builtin`";
             return invalid(format!("a target is {kinds}"));
         }
     }

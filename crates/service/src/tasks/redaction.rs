@@ -48,6 +48,7 @@ fn named_values(action: &Action) -> Option<NamedValues<'_>> {
     match action {
         Action::Http(call) => Some(("headers", &call.headers, is_secret_header)),
         Action::Process(program) => Some(("env", &program.env, is_secret_variable)),
+        Action::Container(container, _) => Some(("env", &container.env, is_secret_variable)),
         Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
     }
 }
@@ -56,6 +57,7 @@ fn named_values_of(action: &mut Action) -> Option<&mut BTreeMap<String, String>>
     match action {
         Action::Http(call) => Some(&mut call.headers),
         Action::Process(program) => Some(&mut program.env),
+        Action::Container(container, _) => Some(&mut container.env),
         Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => None,
     }
 }
@@ -189,6 +191,12 @@ fn texts_at<'a>(place: &str, action: &'a Action) -> Vec<(String, &'a str)> {
             let args = program.args.iter().enumerate();
             texts.extend(args.map(|(at, text)| (format!("{place}/args/{at}"), text.as_str())));
             texts.extend(program.stdin.as_deref().map(|stdin| (format!("{place}/stdin"), stdin)));
+        }
+        Action::Container(container, _) => {
+            for (field, words) in [("entrypoint", &container.entrypoint), ("command", &container.command)] {
+                let words = words.iter().enumerate();
+                texts.extend(words.map(|(at, text)| (format!("{place}/{field}/{at}"), text.as_str())));
+            }
         }
         Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
     }

@@ -96,6 +96,11 @@ impl CallSpan {
                 TraceSpanKind::Within,
                 vec![("process.executable.path", (&*program.program).into())],
             ),
+            Action::Container(container, _) => (
+                "container".into(),
+                TraceSpanKind::Within,
+                vec![("container.image.name", (&*container.image).into())],
+            ),
             Action::Builtin { .. } | Action::Queue { .. } | Action::Workflow { .. } => {
                 ("builtin".into(), TraceSpanKind::Within, Vec::new())
             }

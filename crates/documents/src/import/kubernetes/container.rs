@@ -1,4 +1,4 @@
-//! Converts the first container of a pod to a `docker run` command.
+//! Converts the first container of a pod to a `docker run` command, or to a container action.
 
 use std::fmt::Display;
 
@@ -32,7 +32,8 @@ impl Arguments {
     }
 }
 
-pub(super) fn action(pod: Entry<'_>) -> Result<Value, Refusal> {
+/// The first container of a pod, and its image.
+fn first_container(pod: Entry<'_>) -> Result<(Entry<'_>, &str), Refusal> {
     let mut containers = pod.get("containers").items();
     let container = containers.next().ok_or_else(|| pod.refusal("it has no container"))?;
     for other in containers.chain([pod.get("initContainers")]) {
@@ -41,7 +42,63 @@ pub(super) fn action(pod: Entry<'_>) -> Result<Value, Refusal> {
     // Docker would read a leading hyphen as an option.
     let image = container.get("image").text().filter(|image| !image.starts_with('-'));
     let image = image.ok_or_else(|| container.get("image").refusal("its container has no valid `image`"))?;
+    Ok((container, image))
+}
 
+/// A container action. Settings that it has no field for stay unread, and are therefore reported.
+pub(super) fn container_action(pod: Entry<'_>) -> Result<Value, Refusal> {
+    let (container, image) = first_container(pod)?;
+    let mut variables = Variables::read(container)?;
+    let mut action = json!({ "type": "container", "image": image });
+    for (key, field) in [("command", "entrypoint"), ("args", "command")] {
+        let words = variables.expand_list(container.get(key), key)?;
+        if !words.is_empty() {
+            action[field] = json!(words);
+        }
+    }
+    put(&mut action, "env", variables.for_container().into());
+    put(&mut action, "pull", json!(pull_policy(container, image)));
+    let limit = container.get("resources").get("limits").get("memory");
+    if let Some(bytes) = memory(limit).and_then(|bytes| u64::try_from(bytes).ok()) {
+        action["limits"] = json!({ "memory": bytes });
+    }
+    let mounts = host_mounts(pod, container);
+    if !mounts.is_empty() {
+        action["mounts"] = mounts.into();
+    }
+    container.get("securityContext").get("allowPrivilegeEscalation").accept_if(&["false"]);
+    account_for_the_rest(pod, container);
+    Ok(action)
+}
+
+/// The mounts of `hostPath` volumes.
+fn host_mounts(pod: Entry<'_>, container: Entry<'_>) -> Vec<Value> {
+    let mut mounts = Vec::new();
+    for mount in container.get("volumeMounts").items() {
+        let name = mount.get("name").peek();
+        let volume = pod.get("volumes").items().find(|volume| volume.get("name").peek() == name);
+        let source = volume.and_then(|volume| volume.get("hostPath").get("path").peek());
+        let is_whole = !mount.get("subPath").is_set() && !mount.get("subPathExpr").is_set();
+        let (Some(volume), Some(source), Some(target), true) =
+            (volume, source, mount.get("mountPath").peek(), is_whole)
+        else {
+            mount.omit("only whole `hostPath` volumes become `mounts`");
+            continue;
+        };
+        let host_path = volume.get("hostPath");
+        for used in [mount.get("name"), mount.get("mountPath"), volume.get("name"), host_path.get("path")] {
+            used.accept();
+        }
+        host_path.get("type").accept_if(&["", "Directory", "File"]);
+        let read_only = mount.get("readOnly").boolean().unwrap_or(false);
+        mounts.push(json!({ "source": source, "target": target, "read_only": read_only }));
+    }
+    mounts
+}
+
+/// A process action that runs Docker.
+pub(super) fn action(pod: Entry<'_>) -> Result<Value, Refusal> {
+    let (container, image) = first_container(pod)?;
     let mut arguments = Arguments(vec!["run".into(), "--rm".into()]);
     arguments.option("--pull", pull_policy(container, image));
     arguments.option("--workdir", container.get("workingDir").text());
@@ -62,6 +119,7 @@ pub(super) fn action(pod: Entry<'_>) -> Result<Value, Refusal> {
     arguments.0.push(image.to_owned());
     arguments.0.extend(command.chain(variables.expand_list(container.get("args"), "args")?));
     account_for_the_rest(pod, container);
+    container.get("volumeMounts").omit("add `--volume` to the task's arguments");
 
     let mut action = json!({ "type": "process", "program": DOCKER, "args": arguments.0 });
     put(&mut action, "env", client_environment.into());
@@ -119,21 +177,25 @@ fn privileges(context: Entry<'_>, arguments: &mut Arguments) {
     }
 }
 
+fn quantity(source: Entry<'_>) -> Option<u128> {
+    source.parsed("a quantity", thousandths).filter(|amount| *amount > 0)
+}
+
+fn memory(source: Entry<'_>) -> Option<u128> {
+    let bytes = quantity(source)? / 1_000;
+    if bytes < MEMORY_BYTES_MIN {
+        source.omit("Docker needs at least 6Mi");
+    }
+    Some(bytes).filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
+}
+
 fn resources(resources: Entry<'_>, arguments: &mut Arguments) {
-    let read = |source: Entry<'_>| source.parsed("a quantity", thousandths).filter(|amount| *amount > 0);
-    let memory = |source: Entry<'_>| {
-        let bytes = read(source)? / 1_000;
-        if bytes < MEMORY_BYTES_MIN {
-            source.omit("Docker needs at least 6Mi");
-        }
-        Some(bytes).filter(|bytes| *bytes >= MEMORY_BYTES_MIN)
-    };
     let (limits, requests) = (resources.get("limits"), resources.get("requests"));
     arguments.option("--memory", memory(limits.get("memory")));
     arguments.option("--memory-reservation", memory(requests.get("memory")));
-    let millicores = read(limits.get("cpu")).map(|millicores| millicores.max(MILLICORES_MIN));
+    let millicores = quantity(limits.get("cpu")).map(|millicores| millicores.max(MILLICORES_MIN));
     arguments.option("--cpus", millicores.map(|amount| format!("{}.{:03}", amount / 1_000, amount % 1_000)));
-    let shares = read(requests.get("cpu")).map(|millicores| millicores.saturating_mul(1_024) / 1_000);
+    let shares = quantity(requests.get("cpu")).map(|millicores| millicores.saturating_mul(1_024) / 1_000);
     arguments.option("--cpu-shares", shares.map(|shares| shares.max(CPU_SHARES_MIN)));
 }
 
@@ -173,5 +235,4 @@ fn account_for_the_rest(pod: Entry<'_>, container: Entry<'_>) {
         pod.get(key).omit("the container gets no credentials for the Kubernetes API");
     }
     pod.get("imagePullSecrets").omit("run `docker login` on the nodes");
-    container.get("volumeMounts").omit("add `--volume` to the task's arguments");
 }

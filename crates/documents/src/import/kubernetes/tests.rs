@@ -196,3 +196,21 @@ fn the_largest_backoff_limit_is_reduced() {
     assert_eq!(imported.tasks[0]["retry"]["max_attempts"], 1_000);
     assert_eq!(imported.notes, ["input: job: `spec.backoffLimit` is reduced to 1000 attempts, the maximum"]);
 }
+
+#[test]
+fn a_pod_can_become_a_container_action() {
+    let pod = "volumes: [{name: data, hostPath: {path: /srv/data}}],";
+    let container = "command: [/bin/tool], args: [$(MODE)], env: [{name: MODE, value: fast}], \
+        imagePullPolicy: Never, resources: {limits: {memory: 64Mi}}, workingDir: /app, \
+        volumeMounts: [{name: data, mountPath: /data, readOnly: true}]";
+    let file = SourceFile { path: "a.yaml".into(), text: cron_job("", pod, container) };
+    let conversion = convert_kubernetes_to_containers(&[file], "UTC");
+    let expected = json!({
+        "type": "container", "image": "tool:1", "entrypoint": ["/bin/tool"], "command": ["fast"],
+        "env": { "MODE": "fast" }, "pull": "never", "limits": { "memory": 67_108_864 },
+        "mounts": [{ "source": "/srv/data", "target": "/data", "read_only": true }],
+    });
+    assert_eq!(conversion.tasks[0].definition["action"], expected);
+    let notes = notes(&conversion);
+    assert!(notes.len() == 1 && notes[0].contains("workingDir"), "{notes:?}");
+}

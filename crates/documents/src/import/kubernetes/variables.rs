@@ -51,6 +51,11 @@ impl<'a> Variables<'a> {
         Ok(variables)
     }
 
+    /// The `env` of a container action.
+    pub(super) fn for_container(&self) -> Map<String, Value> {
+        self.values.iter().map(|(&name, value)| (name.to_owned(), json!(value))).collect()
+    }
+
     /// The values for `--env`, and the environment of the Docker client.
     ///
     /// Values are passed as arguments, so that `HOME` or `DOCKER_HOST` do not affect the client. Credentials are

@@ -1,0 +1,128 @@
+//! Validates container actions.
+//!
+//! Does not contain: the allow lists of images and mounts, which each host applies to its own attempts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use escapement_domain::task::action::{self as domain, ContainerAction};
+use escapement_executor::{ATTEMPT_FILES, EnvDeny, check_container_variable, check_image, check_mount_path};
+use escapement_formats::json::{Field, Fields, ValidationErrors, escaped, request_body, shown};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::ValidationContext;
+use super::program::{arguments, environment};
+use super::program_limits::Limits;
+
+/// Maximum number of mounts of a container.
+const MOUNTS_MAX: usize = 64;
+
+request_body! {
+    /// A path of the host that a container sees.
+    #[derive(Debug, ToSchema)]
+    pub(crate) struct ContainerMount("a mount") for domain::Mount {
+        /// The absolute path on the host, which the host must allow.
+        source: String = required(|field, errors| checked(field, check_mount_path, errors)),
+        /// The absolute path in the container.
+        target: String = required(|field, errors| checked(field, check_target, errors)),
+        /// Whether the container can only read it. Default: false.
+        read_only: bool = optional(Field::boolean) or false,
+    }
+}
+
+/// When a container's image is downloaded.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ImagePull {
+    /// If the host does not have it.
+    #[default]
+    Missing,
+    /// Before every attempt.
+    Always,
+    /// Never.
+    Never,
+}
+
+impl From<domain::Pull> for ImagePull {
+    fn from(pull: domain::Pull) -> Self {
+        match pull {
+            domain::Pull::Missing => Self::Missing,
+            domain::Pull::Always => Self::Always,
+            domain::Pull::Never => Self::Never,
+        }
+    }
+}
+
+/// Reads a container action.
+pub(super) fn read(
+    fields: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<ContainerAction> {
+    let image = fields.required("image", errors).and_then(|field| checked(&field, check_image, errors));
+    let command = fields.read("command", errors, arguments);
+    let entrypoint = fields.read("entrypoint", errors, arguments);
+    let env = fields.read("env", errors, variables);
+    let mounts = fields.read("mounts", errors, mounts);
+    let limits = fields
+        .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
+    let pulls = [
+        ("missing", domain::Pull::Missing),
+        ("always", domain::Pull::Always),
+        ("never", domain::Pull::Never),
+    ];
+    let pull = fields.read("pull", errors, |field, errors| field.choice(&pulls, errors));
+    Some(ContainerAction {
+        image: image?,
+        command: command.unwrap_or_default(),
+        entrypoint: entrypoint.unwrap_or_default(),
+        env: env.unwrap_or_default(),
+        mounts: mounts.unwrap_or_default(),
+        limits: limits.map(Into::into).unwrap_or_default(),
+        pull: pull.unwrap_or_default(),
+    })
+}
+
+fn checked(
+    field: &Field<'_>,
+    check: fn(&str) -> Result<(), String>,
+    errors: &mut ValidationErrors,
+) -> Option<String> {
+    let text = field.string(errors)?;
+    check(&text).map_err(|detail| errors.add(&field.pointer, detail)).ok().map(|()| text)
+}
+
+fn check_target(target: &str) -> Result<(), String> {
+    check_mount_path(target)?;
+    let path = Path::new(target);
+    if path.parent().is_none() || path.starts_with(ATTEMPT_FILES) {
+        return Err(format!("nothing can be mounted at `/`, or in `{ATTEMPT_FILES}`"));
+    }
+    Ok(())
+}
+
+fn mounts(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<domain::Mount>> {
+    let (mut mounts, mut targets) = (Vec::new(), BTreeSet::new());
+    for element in field.elements_up_to(MOUNTS_MAX, "mounts", errors)? {
+        let Some(mount) = ContainerMount::read(&element, errors) else { continue };
+        let mount = domain::Mount::from(mount);
+        if !targets.insert(PathBuf::from(&mount.target)) {
+            let detail = format!("an earlier mount has the target `{}`", shown(&mount.target));
+            errors.add(element.pointer_to("target"), detail);
+        }
+        mounts.push(mount);
+    }
+    Some(mounts)
+}
+
+/// `execution.env_deny` does not apply: it protects allowed programs, and a container runs any command.
+fn variables(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, String>> {
+    let variables = environment(field, &EnvDeny::default(), errors)?;
+    for (name, value) in &variables {
+        if let Err(detail) = check_container_variable(name, value) {
+            errors.add(format!("{}/{}", field.pointer, escaped(name)), detail);
+        }
+    }
+    Some(variables)
+}

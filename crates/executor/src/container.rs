@@ -1,0 +1,197 @@
+//! Translates a container action into a `run` command of Podman or Docker, which the process executor starts
+//! like any program.
+//!
+//! The engine runs as the node's user, and the container as the tenant's. A task's variables reach the
+//! container through a pipe: in the engine's arguments other users could read them, and in its environment
+//! they would configure the engine.
+//!
+//! Invariant: the guardian removes the container before it reports the attempt's end, and also when the node
+//! is gone. [`ContainerRules::sweep`] covers the death of both.
+
+mod engine;
+mod owner;
+mod rules;
+
+use std::collections::BTreeMap;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use escapement_domain::task::action::{ContainerAction, ProcessLimits, Pull};
+use escapement_formats::json::shown;
+use serde::{Deserialize, Serialize};
+
+use super::launcher::Launch;
+use super::user::RunAs;
+use engine::Engine;
+use owner::{Owner, scope_label};
+pub use rules::{ContainerRules, check_image, check_mount_path};
+
+/// Where a container finds the attempt's own files.
+pub const ATTEMPT_FILES: &str = "/run/escapement";
+/// The longest `NAME=VALUE` that the engines read from a file of variables.
+const VARIABLE_BYTES_MAX: usize = 64 * 1024 - 2;
+
+/// Checks that a variable fits on a line of the engines' `--env-file`, which has no escapes.
+///
+/// # Errors
+/// A message that names the variable, and never contains its value.
+pub fn check_container_variable(name: &str, value: &str) -> Result<(), String> {
+    let problem = if name.is_empty()
+        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+    {
+        "its name may contain only letters, digits, `_`, `.` and `-`".to_owned()
+    } else if value.contains(['\n', '\r', '\0']) {
+        "its value contains a line break or NUL; encode it, for example with base64".to_owned()
+    } else if name.len() + 1 + value.len() > VARIABLE_BYTES_MAX {
+        format!("`NAME=VALUE` may have at most {VARIABLE_BYTES_MAX} bytes")
+    } else {
+        return Ok(());
+    };
+    Err(format!("cannot pass the variable `{}` to a container: {problem}", shown(name)))
+}
+
+/// A container that may exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ContainerHandle {
+    engine: Engine,
+    name: String,
+}
+
+impl ContainerHandle {
+    /// Kills and removes the container. Blocks until the engine has done so.
+    pub(crate) fn remove(&self) -> Result<(), String> {
+        let name = &self.name;
+        self.engine.remove(name).map_err(|error| format!("cannot remove the container {name}: {error}"))
+    }
+}
+
+/// A container that this host allows.
+pub(crate) struct Container<'a> {
+    pub(crate) handle: ContainerHandle,
+    action: &'a ContainerAction,
+    /// The `--mount` options of the task's mounts.
+    mounts: Vec<String>,
+    user: Option<RunAs>,
+}
+
+impl<'a> Container<'a> {
+    /// Checks an action against the host's rules. The error names the setting that would allow it.
+    pub(crate) fn allowed(
+        action: &'a ContainerAction,
+        rules: &ContainerRules,
+        user: Option<RunAs>,
+        attempt: &str,
+    ) -> Result<Self, String> {
+        rules.allow_image(&action.image)?;
+        action.env.iter().try_for_each(|(name, value)| check_container_variable(name, value))?;
+        let mut mounts = Vec::new();
+        for mount in &action.mounts {
+            mounts.push(mount_option(&rules.resolve_mount(&mount.source)?, &mount.target, mount.read_only)?);
+        }
+        let name = Owner::current()?.container_name(attempt);
+        Ok(Self { handle: ContainerHandle { engine: Engine::of(rules)?, name }, action, mounts, user })
+    }
+
+    /// Makes `launch` run this container. `own` holds the scheduler's variables.
+    pub(crate) fn configure(&self, launch: &mut Launch, own: BTreeMap<String, String>) -> io::Result<()> {
+        let ContainerAction { image, command, entrypoint, env, limits, pull, .. } = self.action;
+        let pull = match pull {
+            Pull::Missing => "missing",
+            Pull::Always => "always",
+            Pull::Never => "never",
+        };
+        let mut args = vec![
+            "run".to_owned(),
+            "--rm".to_owned(),
+            format!("--name={}", self.handle.name),
+            format!("--label={}", scope_label()),
+            format!("--pull={pull}"),
+            // The grace period is over by the time that the container is removed.
+            "--stop-timeout=0".to_owned(),
+            // The engine's log would keep the output with its secrets unmasked.
+            "--log-driver=none".to_owned(),
+            "--security-opt=no-new-privileges".to_owned(),
+            "--env-file=/dev/stdin".to_owned(),
+        ];
+        args.extend(own.keys().map(|name| format!("--env={name}")));
+        args.extend(self.user.map(|user| format!("--user={user}")));
+        args.extend(limit_options(limits));
+        args.extend(self.mounts.iter().cloned());
+        args.extend(share_attempt_files(&launch.directory)?);
+        // Docker's option takes one word, so the others precede the command.
+        args.extend(entrypoint.first().map(|program| format!("--entrypoint={program}")));
+        args.push(image.clone());
+        args.extend(entrypoint.iter().skip(1).chain(command).cloned());
+        let variables = env.iter().filter(|(name, _)| !name.starts_with("ESCAPEMENT_"));
+        launch.stdin = Some(variables.flat_map(|(name, value)| [name.as_str(), "=", value, "\n"]).collect());
+        launch.program = self.handle.engine.program.to_string_lossy().into_owned();
+        launch.args = args;
+        launch.env = own;
+        launch.env.extend(self.handle.engine.env.clone());
+        launch.container = Some(self.handle.clone());
+        Ok(())
+    }
+}
+
+fn mount_option(source: &str, target: &str, read_only: bool) -> Result<String, String> {
+    check_mount_path(source)?;
+    check_mount_path(target)?;
+    let mode = if read_only { ",readonly" } else { "" };
+    Ok(format!("--mount=type=bind,source={source},target={target}{mode}"))
+}
+
+fn limit_options(limits: &ProcessLimits) -> impl Iterator<Item = String> {
+    let cpu_seconds = limits.cpu_time.map(|time| time.0.div_ceil(1_000).max(1));
+    let options = [
+        limits.memory.map(|bytes| format!("--memory={bytes}")),
+        limits.memory.map(|bytes| format!("--memory-swap={bytes}")),
+        limits.processes.map(|count| format!("--pids-limit={count}")),
+        limits.open_files.map(|count| format!("--ulimit=nofile={count}:{count}")),
+        // A second between SIGXCPU and SIGKILL.
+        cpu_seconds.map(|seconds| format!("--ulimit=cpu={seconds}:{}", seconds + 1)),
+    ];
+    options.into_iter().flatten()
+}
+
+/// Creates the files for the result and the failed items, and returns the options that mount them and the
+/// artifacts of earlier steps. The image chooses its user, so the files are open to all, and their directory
+/// keeps the host's users out.
+fn share_attempt_files(directory: &Path) -> io::Result<Vec<String>> {
+    std::fs::set_permissions(directory, Permissions::from_mode(0o700))?;
+    let inside = Path::new(ATTEMPT_FILES);
+    let option = |source: &Path, target: &Path, read_only| {
+        mount_option(&source.to_string_lossy(), &target.to_string_lossy(), read_only)
+            .map_err(io::Error::other)
+    };
+    let mut options = Vec::new();
+    for file in [Launch::result, Launch::failed_items] {
+        std::fs::File::create(file(directory))?.set_permissions(Permissions::from_mode(0o666))?;
+        options.push(option(&file(directory), &file(inside), false)?);
+    }
+    let artifacts = Launch::artifacts(directory);
+    if artifacts.is_dir() {
+        make_readable(&artifacts)?;
+        options.push(option(&artifacts, &Launch::artifacts(inside), true)?);
+    }
+    Ok(options)
+}
+
+/// Like `chmod -R a+rX`.
+fn make_readable(root: &Path) -> io::Result<()> {
+    let mut pending = vec![root.to_path_buf()];
+    while let Some(path) = pending.pop() {
+        let found = std::fs::symlink_metadata(&path)?;
+        if found.is_dir() {
+            for entry in std::fs::read_dir(&path)? {
+                pending.push(entry?.path());
+            }
+        }
+        if !found.is_symlink() {
+            let mode = if found.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 };
+            std::fs::set_permissions(&path, Permissions::from_mode(mode))?;
+        }
+    }
+    Ok(())
+}

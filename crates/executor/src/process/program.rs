@@ -1,0 +1,113 @@
+//! Checks an attempt against this host's rules, and builds the request for its guardian.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use escapement_actors::ports::AttemptOrder;
+use escapement_domain::task::action::{Action, ProcessAction};
+
+use super::environment::{chosen_directory, environment, own_variables};
+use super::{Inner, ResolvedRules, millis};
+use crate::container::{ATTEMPT_FILES, Container, ContainerHandle};
+use crate::launcher::{Launch, Limits, Wanted};
+use crate::users::Identity;
+use crate::{descriptors, umask};
+
+/// A program that this host allows, with its user and the attempt's directory.
+pub(super) struct Program<'a> {
+    pub(super) order: &'a AttemptOrder,
+    pub(super) identity: &'a Identity,
+    pub(super) directory: &'a Path,
+    work: Work<'a>,
+    rules: &'a ResolvedRules,
+}
+
+enum Work<'a> {
+    Process(&'a ProcessAction),
+    Container(Container<'a>),
+}
+
+impl<'a> Program<'a> {
+    /// `attempt` is a name that is unique on this host. The error names the setting that would allow it.
+    pub(super) fn allowed(
+        order: &'a AttemptOrder,
+        rules: &'a ResolvedRules,
+        attempt: &str,
+        directory: &'a Path,
+    ) -> Result<Self, String> {
+        let (work, identity) = match &order.action {
+            Action::Process(action) => {
+                rules.policy.check(&action.program)?;
+                action.env.keys().try_for_each(|name| rules.env_deny.check(name))?;
+                (Work::Process(action), rules.identities.of(&order.tenant, action.user.as_deref())?)
+            }
+            Action::Container(action, _) => {
+                let user = rules.identities.of(&order.tenant, None)?.run_as;
+                let container = Container::allowed(action, &rules.containers, user, attempt)?;
+                (Work::Container(container), rules.identities.node())
+            }
+            _ => return Err("this executor runs programs and containers only".into()),
+        };
+        Ok(Self { order, identity, directory, work, rules })
+    }
+
+    pub(super) fn container(&self) -> Option<ContainerHandle> {
+        match &self.work {
+            Work::Process(_) => None,
+            Work::Container(container) => Some(container.handle.clone()),
+        }
+    }
+
+    pub(super) fn wanted(&self) -> Option<Wanted> {
+        let Work::Process(ProcessAction { artifacts, junit, .. }) = &self.work else { return None };
+        let bytes_max = self.rules.artifact_bytes;
+        (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
+            artifacts: artifacts.clone(),
+            junit: junit.clone(),
+            bytes_max,
+        })
+    }
+
+    /// The request for the guardian. The attempt's directory must exist.
+    pub(super) fn launch(&self, inner: &Inner, last_resort: Duration) -> io::Result<Launch> {
+        let name = self.directory.file_name().and_then(|name| name.to_str());
+        let mut launch = Launch {
+            arguments: inner.launcher.arguments.clone(),
+            program: String::new(),
+            args: Vec::new(),
+            env: BTreeMap::new(),
+            stdin: None,
+            limits: Limits::default(),
+            open_files: descriptors::original_limit(),
+            umask: umask::original_umask(),
+            run_as: self.identity.run_as,
+            memory_group: inner.groups.as_ref().zip(name).map(|(groups, name)| groups.of(name)),
+            directory: self.directory.to_path_buf(),
+            chosen_directory: None,
+            last_resort_ms: millis(last_resort),
+            wanted: self.wanted(),
+            container: None,
+        };
+        match &self.work {
+            Work::Process(action) => {
+                launch.env = environment(self.order, action, &self.identity.account, self.directory);
+                launch.chosen_directory = chosen_directory(action, &launch.env);
+                launch.program.clone_from(&action.program);
+                launch.args.clone_from(&action.args);
+                launch.stdin.clone_from(&action.stdin);
+                launch.limits = Limits {
+                    memory: action.limits.memory,
+                    cpu_seconds: action.limits.cpu_time.map(|time| time.0.div_ceil(1_000).max(1)),
+                    open_files: action.limits.open_files,
+                    processes: action.limits.processes,
+                };
+            }
+            Work::Container(container) => {
+                container.configure(&mut launch, own_variables(self.order, Path::new(ATTEMPT_FILES)))?;
+            }
+        }
+        Ok(launch)
+    }
+}
