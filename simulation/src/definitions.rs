@@ -278,7 +278,7 @@ impl Behaviour {
             Action::Http(call) => call.body.as_deref(),
             Action::Process(process) => process.stdin.as_deref(),
             Action::Queue { payload, .. } => payload.as_deref(),
-            Action::Builtin { .. } | Action::Workflow { .. } => None,
+            Action::Builtin { .. } | Action::Workflow { .. } | Action::Container(..) => None,
         };
         Self::of_text(text.unwrap_or_default())
     }

@@ -10,6 +10,7 @@
 
 pub mod definitions;
 pub mod evidence;
+mod hosts;
 pub mod invariants;
 mod notifications;
 pub mod plants;

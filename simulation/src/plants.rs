@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 30] = [
+    pub const ALL: [(&str, Self); 35] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -58,6 +58,11 @@ impl Plant {
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
+        ("replaced-bound-attempt", Self::Program(Bug::ReplacedBoundAttempt)),
+        ("overlapping-batches", Self::Program(Bug::OverlappingBatches)),
+        ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),
+        ("late-kill", Self::Program(Bug::LateKill)),
+        ("skipped-chunk", Self::Program(Bug::SkippedChunk)),
     ];
 }
 

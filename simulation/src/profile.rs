@@ -30,11 +30,13 @@ pub enum Profile {
     Notifications,
     /// All kinds of fault, while workflows are run, approved, cancelled and retried.
     Workflows,
+    /// All kinds of fault, while tasks run on agents whose hosts have faults of their own.
+    Agents,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -46,6 +48,7 @@ impl Profile {
         Self::Damage,
         Self::Notifications,
         Self::Workflows,
+        Self::Agents,
     ];
 
     /// Its name.
@@ -63,6 +66,7 @@ impl Profile {
             Self::Damage => "damage",
             Self::Notifications => "notifications",
             Self::Workflows => "workflows",
+            Self::Agents => "agents",
         }
     }
 
@@ -119,7 +123,7 @@ impl Profile {
         match self {
             Self::Calm | Self::Ahead => Settings { fault_gap_ms: 0, ..storm },
             Self::Storm => storm,
-            Self::Notifications => Settings { clients: 0, fault_gap_ms: 9_000, ..storm },
+            Self::Notifications | Self::Agents => Settings { clients: 0, fault_gap_ms: 9_000, ..storm },
             Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },
             Self::Disk => Settings {
                 faults: FaultWeights {

@@ -211,3 +211,28 @@ fn a_forgotten_failure_of_a_matrix_item_is_found() {
 fn a_retry_that_repeats_a_successful_item_is_found() {
     check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }
+
+#[test]
+fn a_bound_attempt_that_silence_revokes_is_found() {
+    check_found(Plant::Program(Bug::ReplacedBoundAttempt), Profile::Agents, 1, &["bound-kept"]);
+}
+
+#[test]
+fn a_batch_that_begins_early_is_found() {
+    check_found(Plant::Program(Bug::OverlappingBatches), Profile::Agents, 1, &["batches"]);
+}
+
+#[test]
+fn an_ignored_failure_limit_is_found() {
+    check_found(Plant::Program(Bug::IgnoredFailureLimit), Profile::Agents, 1, &["failure-limit"]);
+}
+
+#[test]
+fn an_attempt_that_outlives_its_deadline_is_found() {
+    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 1, &["overlap"]);
+}
+
+#[test]
+fn a_skipped_chunk_of_output_is_found() {
+    check_found(Plant::Program(Bug::SkippedChunk), Profile::Agents, 1, &["host-output"]);
+}

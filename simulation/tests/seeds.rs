@@ -62,6 +62,11 @@ fn workflow_seeds_pass() {
     check_passes(Profile::Workflows);
 }
 
+#[test]
+fn agent_seeds_pass() {
+    check_passes(Profile::Agents);
+}
+
 /// A full run, so that it must also meet the coverage minimums.
 #[test]
 fn notification_seeds_pass_and_cover_every_case() {

@@ -1,6 +1,7 @@
 //! A cancelled attempt stops promptly.
 //!
-//! External workers are not checked: they learn of a cancellation only through heartbeats, and some are dead.
+//! External workers are not checked: they learn of a cancellation only through heartbeats, and some are dead. Nor
+//! are hosts, whose faults are not recorded as disturbances.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +11,15 @@ use escapement_domain::identifier::ExecutionId;
 use super::overlap::ran_until;
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
+use crate::hosts::witnessed_host;
 use crate::profile::{LEASE_MS, STOPPED_WITHIN_MS};
 use crate::world::external_workers::EXTERNAL_NODE;
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let requested_at = cancel_requested(evidence);
     let mut found = Vec::new();
-    for attempt in evidence.attempts.iter().filter(|attempt| attempt.node != EXTERNAL_NODE) {
+    let is_node = |node| node != EXTERNAL_NODE && witnessed_host(node).is_none();
+    for attempt in evidence.attempts.iter().filter(|attempt| is_node(attempt.node)) {
         let Some(requested_at) = requested_at.get(&(attempt.execution, attempt.token)) else { continue };
         let execution = attempt.execution;
         let token = attempt.token;

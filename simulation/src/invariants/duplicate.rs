@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::{Event, RequeueCause};
+use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
@@ -133,6 +133,9 @@ impl ExecutionModel {
                 (Stage::Queued, is_granted)
             }
             Event::TaskCompleted { .. } => (Stage::Ended { succeeded: true }, may_end),
+            Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. } => {
+                (Stage::Ended { succeeded: false }, before == Stage::Queued)
+            }
             Event::TaskFailed { .. } | Event::TaskLost { .. } => (Stage::Ended { succeeded: false }, may_end),
             Event::TaskTimedOut { .. } | Event::TaskCancelled { .. } => {
                 (Stage::Ended { succeeded: false }, !matches!(before, Stage::Ended { .. }))

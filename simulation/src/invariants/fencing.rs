@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::{AttemptEnded, Event};
+use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::Holder;
 use escapement_domain::identifier::ExecutionId;
@@ -74,6 +74,8 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
 /// An accepted result, and the outcome that the witness must have seen.
 fn accepted(event: &Event) -> Option<(ExecutionId, &AttemptEnded, Ended)> {
     match event {
+        // It ends without an attempt.
+        Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. } => None,
         Event::TaskCompleted { execution, ended, .. } => Some((*execution, ended, Ended::Succeeded)),
         Event::TaskTimedOut { execution, ended: Some(ended), .. } if ended.failure.is_some() => {
             Some((*execution, ended, Ended::Failed))

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::agent::IfOffline;
 use escapement_domain::command::Change;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
@@ -206,7 +207,11 @@ impl ReasonChecker {
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }
             | SkipReason::NotApproved { .. }
-            | SkipReason::RunStopped { .. } => false,
+            | SkipReason::RunStopped { .. }
+            | SkipReason::FailureLimit { .. } => false,
+            SkipReason::HostUnavailable { .. } => {
+                task.definition.hosts.as_ref().is_some_and(|hosts| hosts.if_offline == IfOffline::Skip)
+            }
             SkipReason::ByHand => task.manual_changes.get(&scheduled_at) == Some(&Change::Skip),
             SkipReason::Missed => {
                 let moved = matches!(occurrence, Occurrence::Moved(at) if task.manual_changes.get(&at)

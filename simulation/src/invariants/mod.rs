@@ -19,6 +19,7 @@ mod effects;
 mod fencing;
 mod fold;
 mod followed;
+pub(crate) mod hosts;
 mod justified;
 mod late;
 mod linearizable;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::agent::{Hosts, RunOn};
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -31,7 +32,7 @@ impl OpenedRules {
                 task, task_version, occurrence: Occurrence::Step { step, .. }, ..
             } => {
                 let workflow = self.definition(*task, *task_version)?;
-                return Some(Arc::new(of_step(&workflow, workflow.action.steps().get(usize::from(*step))?)));
+                return Some(Arc::new(of_step(&workflow, workflow.steps().get(usize::from(*step))?)));
             }
             Event::TaskScheduled { task, task_version, .. }
             | Event::TaskReopened { task, task_version, .. } => {
@@ -69,6 +70,8 @@ fn of_step(workflow: &Definition, step: &Step) -> Rules {
             max_losses: if step.retry.is_some() { step.max_losses } else { workflow.max_losses },
             delivery: workflow.delivery,
             resources: step.resources.clone(),
+            // The step is the execution on one host, not the run on each.
+            hosts: workflow.hosts_of(step).map(|hosts| Box::new(Hosts { run: RunOn::One, ..hosts.clone() })),
             ..Definition::new("step", Trigger::Manual, action.clone())
         }),
     }

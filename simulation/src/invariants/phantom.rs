@@ -10,6 +10,7 @@ use escapement_domain::record::Record;
 use super::task_history::TaskHistories;
 use super::task_model::TaskModels;
 use crate::evidence::{ClientRequest, Evidence};
+use crate::hosts::witnessed_host;
 use crate::profile::LEASE_MS;
 use crate::world::external_workers::EXTERNAL_NODE;
 
@@ -66,6 +67,8 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
         let token = attempt.token;
         match grants.get(&(execution, token)) {
             Some((Holder::Node { node, .. }, at)) if *node == attempt.node && *at <= attempt.started => {}
+            Some((Holder::Agent { name, .. }, at))
+                if witnessed_host(attempt.node).as_ref() == Some(name) && *at <= attempt.started => {}
             Some((Holder::Outside { .. }, at)) if attempt.node == EXTERNAL_NODE && *at <= attempt.started => {
             }
             _ => found.push(format!("execution {execution} began under token {token} without a grant")),

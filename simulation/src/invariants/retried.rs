@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::agent::IfOffline;
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::ExecutionId;
@@ -133,6 +134,10 @@ impl RetryState {
             GiveUpCause::NotRetried => ended.is_some_and(|ended| !self.is_retryable(ended)),
             GiveUpCause::ExecutionTimeout => self.rules.execution_timeout.is_some(),
             GiveUpCause::QueueTimeout => self.rules.queue_timeout.is_some(),
+            GiveUpCause::HostUnavailable { .. } => {
+                self.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail)
+            }
+            GiveUpCause::HostWait { .. } => self.rules.requirement.host().is_some(),
             GiveUpCause::NoPing { .. } => false,
             GiveUpCause::StepFailed { .. } => self.rules.is_workflow(),
             GiveUpCause::Rejected { .. } | GiveUpCause::ApprovalExpired { .. } => {
@@ -145,7 +150,7 @@ impl RetryState {
 
     /// Whether the execution is at-most-once and the attempt may have taken effect without reporting it.
     fn may_have_been_done(&self, ended: &AttemptEnded) -> bool {
-        let elsewhere = matches!(self.rules.requirement, Requirement::Http | Requirement::Queue(_));
+        let elsewhere = matches!(self.rules.requirement.work(), Requirement::Http | Requirement::Queue(_));
         let unknown = match ended.failure {
             Some(FailureClass::TimedOut | FailureClass::Connection) => elsewhere,
             class => class == Some(FailureClass::Died),

@@ -325,7 +325,7 @@ impl World {
     }
 
     /// A random node that a client can reach.
-    fn random_node(&self, request_delivered: bool) -> Option<NodeId> {
+    pub(super) fn random_node(&self, request_delivered: bool) -> Option<NodeId> {
         let nodes: Vec<NodeId> =
             self.hosts.borrow().values().filter(|host| host.ready().is_some()).map(|host| host.id).collect();
         let some = self.context.draw(|rng| rng.index(nodes.len()));

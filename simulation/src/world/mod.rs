@@ -9,6 +9,7 @@
 //! except those that need running nodes (see `watch`).
 
 mod admission_changes;
+mod agents;
 mod clients;
 mod clock;
 mod context;
@@ -73,6 +74,7 @@ pub struct World {
     receivers: Receivers,
     elections: Leaders,
     hosts: RefCell<BTreeMap<NodeId, Host>>,
+    agent_hosts: RefCell<Vec<agents::HostSupervisors>>,
     ledger: RefCell<Ledger>,
     operations: RefCell<Vec<Operation>>,
     disturbances: RefCell<Vec<(u64, u64)>>,
@@ -147,6 +149,7 @@ impl World {
             planted,
             elections: Leaders::default(),
             hosts: RefCell::default(),
+            agent_hosts: RefCell::default(),
             ledger: RefCell::default(),
             operations: RefCell::default(),
             disturbances: RefCell::new(vec![(0, 5_000)]),
@@ -195,6 +198,9 @@ impl World {
         if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
+        }
+        if self.settings.profile == Profile::Agents {
+            agents::start(&self);
         }
         tokio::task::spawn_local(admission_changes::revert_changes(self.clone()));
         tokio::task::spawn_local(clients::run_quiet_client(self.clone(), self.settings.clients));

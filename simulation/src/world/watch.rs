@@ -64,6 +64,7 @@ pub(super) async fn settle(world: &Rc<World>) {
         }
         world.pause(500).await;
     }
+    world.check_host_output().await;
     world.compare_states();
     world.compare_histories().await;
 }
@@ -166,12 +167,14 @@ impl World {
             .collect();
         let needs_recovery = |host: &Host| !host.retired && (host.lost || host.log.is_recovering());
         let lost = self.hosts.borrow().values().any(needs_recovery) || self.changing.get();
+        let hosts = self.busy_hosts();
         let unfinished =
-            active + open + queued + staged > 0 || !behind.is_empty() || lost || state.left_over();
+            active + open + queued + staged + hosts > 0 || !behind.is_empty() || lost || state.left_over();
         unfinished.then(|| {
             format!(
                 "{active} tasks are active, {open} executions open, {queued} queued, {staged} bulks \
-                 staged, nodes {behind:?} are behind, membership change or recovery in progress: {lost}"
+                 staged, {hosts} hosts have attempts, nodes {behind:?} are behind, \
+                 membership change or recovery in progress: {lost}"
             )
         })
     }

@@ -1,0 +1,49 @@
+//! The client of the profile `agents`, which creates, starts, cancels and retries the tasks on hosts.
+
+use std::rc::Rc;
+
+use escapement_domain::identifier::TaskId;
+
+use super::TENANT;
+use crate::evidence::{ClientRequest, ClientResponse, OperationOutcome};
+use crate::hosts::{draw, fixed};
+use crate::rng::SimRng;
+use crate::world::World;
+
+/// The number of tasks, including the fixed ones.
+const TASKS: usize = 8;
+/// The mean pause between two requests, in ms.
+const PAUSE_MS: u64 = 400;
+
+/// Runs the client until the world heals.
+pub(super) async fn operate(world: Rc<World>) {
+    let (fixed, mut tasks) = (fixed(), Vec::new());
+    while world.healed().is_none() {
+        let request = world.context.draw(|rng| match fixed.get(tasks.len()) {
+            Some(definition) => ClientRequest::Create(vec![definition.clone()]),
+            None if tasks.len() < TASKS => ClientRequest::Create(vec![draw(rng)]),
+            None => world.random_host_request(rng, &tasks[fixed.len()..]),
+        });
+        let number = world.issue(TENANT, request, None);
+        world.execute(number).await;
+        if let OperationOutcome::Done(ClientResponse::Tasks(created)) = world.outcome(number) {
+            tasks.extend(created);
+        }
+        let longest = if tasks.len() < TASKS { PAUSE_MS / 2 } else { 2 * PAUSE_MS };
+        world.pause(world.context.draw(|rng| rng.between(1, longest))).await;
+    }
+}
+
+impl World {
+    fn random_host_request(&self, rng: &mut SimRng, tasks: &[TaskId]) -> ClientRequest {
+        let task = rng.pick(tasks);
+        let request = match rng.below(12) {
+            0 => self.random_execution(TENANT, rng, true).map(ClientRequest::Cancel),
+            1 | 2 => self.random_execution(TENANT, rng, false).map(ClientRequest::Retry),
+            3 => Some(ClientRequest::Pause(task)),
+            4 | 5 => Some(ClientRequest::Run(task)),
+            _ => None,
+        };
+        request.unwrap_or(ClientRequest::Resume(task))
+    }
+}

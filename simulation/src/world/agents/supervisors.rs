@@ -1,0 +1,252 @@
+//! A simulated host's journal and supervisors. Both outlive its agent.
+//!
+//! Invariants: an attempt ends at its deadline or timeout, whatever the agent does. A reboot ends every running
+//! attempt as lost, and keeps the journal. Does not contain: artifacts.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::agent::{LocalAttempt, Supervisors};
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::{
+    AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
+};
+use escapement_domain::codec;
+use escapement_domain::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::execution::failure::Failure;
+use escapement_domain::identifier::{NodeId, TenantId};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::definitions::Behaviour;
+use crate::evidence::Ended;
+use crate::world::context::SimContext;
+use crate::world::target::{AttemptGuard, AttemptStart, Target};
+
+/// Maximum drift of a host's clock in parts per million, five times that of a node.
+const DRIFT_MAX_PPM: u64 = 500;
+/// The longest time that a job takes to stop gracefully, in ms.
+const STOPS_WITHIN_MS: u64 = 300;
+/// The longest time that a killed job takes to exit, in ms.
+const KILLED_WITHIN_MS: u64 = 50;
+/// The range of the pause between two bursts of output, in ms.
+const OUTPUT_GAP_MS: (u64, u64) = (100, 1_500);
+/// Chunks in one burst, and in one upload. Uploads are small, so that long output takes several.
+const BURST_CHUNKS_MAX: u64 = 3;
+const UPLOAD_CHUNKS_MAX: usize = 16;
+
+/// The text of an attempt's chunk. No two chunks have the same.
+pub(super) fn chunk_text(id: AttemptId, number: u64) -> String {
+    format!("{}/{number}\n", id.1)
+}
+
+/// The attempts of one host. Clones share them.
+#[derive(Clone)]
+pub(in crate::world) struct HostSupervisors {
+    context: SimContext,
+    target: Target,
+    /// The host's identity at the witness.
+    node: NodeId,
+    drift_ppm: i64,
+    disk: Arc<Mutex<Journal>>,
+    changed: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct Journal {
+    booted: Duration,
+    entries: BTreeMap<AttemptId, Entry>,
+    /// How many chunks each attempt wrote, including forgotten attempts.
+    written: BTreeMap<AttemptId, u64>,
+}
+
+struct Entry {
+    guard: AttemptGuard,
+    result: AttemptResult,
+    deadline: Option<Duration>,
+    cancel: CancellationToken,
+    kill: CancellationToken,
+    output: Vec<Chunk>,
+    end: Option<AgentEnd>,
+}
+
+impl HostSupervisors {
+    pub(super) fn new(context: &SimContext, target: &Target, node: NodeId) -> Self {
+        let drift_ppm = context.draw(|rng| rng.around(DRIFT_MAX_PPM));
+        let (disk, changed) = Default::default();
+        Self { context: context.clone(), target: target.clone(), node, drift_ppm, disk, changed }
+    }
+
+    /// How many chunks an attempt wrote, if it ran here.
+    pub(super) fn written(&self, id: AttemptId) -> Option<u64> {
+        self.disk.lock().written.get(&id).copied()
+    }
+
+    /// Whether the journal is empty.
+    pub(super) fn is_empty(&self) -> bool {
+        self.disk.lock().entries.is_empty()
+    }
+
+    /// Ends every running attempt as lost, and restarts the clock.
+    pub(super) fn reboot(&self) {
+        let ids: Vec<AttemptId> = self.disk.lock().entries.keys().copied().collect();
+        ids.into_iter().for_each(|id| self.finish(id, Ended::Died, None));
+        self.disk.lock().booted = self.context.elapsed();
+    }
+
+    fn with_running<T>(&self, id: AttemptId, work: impl FnOnce(&mut Entry) -> T) -> Option<T> {
+        self.disk.lock().entries.get_mut(&id).filter(|entry| entry.end.is_none()).map(work)
+    }
+
+    /// Ends a running attempt; without an outcome, as lost.
+    fn finish(&self, id: AttemptId, how: Ended, outcome: Option<AttemptOutcome>) {
+        let finished_at = self.context.wall();
+        self.with_running(id, |entry| {
+            entry.guard.end(how);
+            entry.kill.cancel();
+            entry.end = Some(outcome.map_or(AgentEnd::Lost, |outcome| {
+                AgentEnd::Finished(Box::new(AttemptResult { finished_at, outcome, ..entry.result.clone() }))
+            }));
+        });
+        self.changed.notify_one();
+    }
+
+    fn write(&self, id: AttemptId) {
+        let (at, count) = (self.context.wall(), self.context.draw(|rng| rng.between(1, BURST_CHUNKS_MAX)));
+        let written = self.with_running(id, |entry| {
+            for _ in 0..count {
+                let text = chunk_text(id, entry.output.len() as u64);
+                entry.output.push(Chunk { at, stream: Stream::Stdout, text });
+            }
+            entry.output.len() as u64
+        });
+        self.disk.lock().written.extend(written.map(|written| (id, written)));
+        self.changed.notify_one();
+    }
+
+    /// Resolves when an attempt's deadline, which may move, has passed.
+    async fn expired(&self, id: AttemptId) {
+        while let Some(deadline) = self.with_running(id, |entry| entry.deadline).flatten() {
+            let left = deadline.saturating_sub(self.now());
+            if left.is_zero() {
+                return;
+            }
+            sleep(left).await;
+        }
+        std::future::pending().await
+    }
+
+    async fn supervise(
+        self,
+        id: AttemptId,
+        order: Order,
+        cancel: CancellationToken,
+        kill: CancellationToken,
+    ) {
+        let Behaviour { takes_ms, fails_per_mille } = Behaviour::of(&order.action);
+        let (fails, stops_ms, killed_ms) = self.context.draw(|rng| {
+            (rng.per_mille(fails_per_mille), rng.below(STOPS_WITHIN_MS), rng.below(KILLED_WITHIN_MS))
+        });
+        let after = |token: CancellationToken, ms| async move {
+            token.cancelled().await;
+            sleep(Duration::from_millis(ms)).await;
+        };
+        let output = async {
+            loop {
+                self.write(id);
+                let gap = self.context.draw(|rng| rng.between(OUTPUT_GAP_MS.0, OUTPUT_GAP_MS.1));
+                sleep(Duration::from_millis(gap)).await;
+            }
+        };
+        let (how, outcome) = tokio::select! {
+            biased;
+            () = after(kill, killed_ms) => (Ended::Killed, None),
+            () = self.expired(id) => (Ended::Killed, None),
+            () = after(cancel, stops_ms) => (Ended::Stopped, Some(AttemptOutcome::Cancelled)),
+            () = sleep(order.timeout.into()) => (Ended::Failed, Some(AttemptOutcome::TimedOut)),
+            () = sleep(Duration::from_millis(takes_ms)) => if fails {
+                (Ended::Failed, Some(AttemptOutcome::Failed(Failure::new("the job says no"))))
+            } else {
+                (Ended::Succeeded, Some(AttemptOutcome::Succeeded(None)))
+            },
+            () = output => return,
+        };
+        self.write(id);
+        self.finish(id, how, outcome);
+    }
+}
+
+impl Supervisors for HostSupervisors {
+    fn now(&self) -> Duration {
+        let nanos = self.context.elapsed().saturating_sub(self.disk.lock().booted).as_nanos();
+        let drifted =
+            nanos.saturating_add_signed(nanos.cast_signed() * i128::from(self.drift_ppm) / 1_000_000);
+        Duration::from_nanos(u64::try_from(drifted).unwrap_or(u64::MAX))
+    }
+
+    fn attempts(&self) -> Vec<LocalAttempt> {
+        let local = |(id, entry): (&AttemptId, &Entry)| LocalAttempt {
+            id: *id,
+            spooled: Position { chunks: entry.output.len() as u64, artifact_bytes: 0 },
+            end: entry.end.clone(),
+        };
+        self.disk.lock().entries.iter().map(local).collect()
+    }
+
+    fn start(&self, id: AttemptId, order: EncodedOrder, deadline: Option<Duration>) -> io::Result<()> {
+        let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("order", &order.0).map_err(io::Error::other)?;
+        let (execution, token) = id;
+        let Order { task, scheduled_at, attempt, .. } = order;
+        let guard =
+            self.target.begin(self.node, AttemptStart { task, execution, scheduled_at, attempt, token });
+        let result = AttemptResult {
+            execution,
+            tenant: TenantId::CLUSTER,
+            token,
+            started_at: self.context.wall(),
+            finished_at: self.context.wall(),
+            outcome: AttemptOutcome::Cancelled,
+            usage: None,
+            artifacts: Vec::new(),
+        };
+        let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
+        // The runtime owns the task, so it does not die with the agent's process.
+        tokio::spawn(self.clone().supervise(id, order, cancel.clone(), kill.clone()));
+        let entry = Entry { guard, result, deadline, cancel, kill, output: Vec::new(), end: None };
+        self.disk.lock().entries.insert(id, entry);
+        Ok(())
+    }
+
+    fn extend(&self, id: AttemptId, deadline: Duration) {
+        self.with_running(id, |entry| entry.deadline = Some(deadline));
+    }
+
+    fn cancel(&self, id: AttemptId) {
+        self.with_running(id, |entry| entry.cancel.cancel());
+    }
+
+    fn kill(&self, id: AttemptId) {
+        self.with_running(id, |entry| entry.kill.cancel());
+    }
+
+    fn forget(&self, id: AttemptId) {
+        self.disk.lock().entries.remove(&id);
+    }
+
+    fn read(&self, id: AttemptId, from: Position, _: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
+        let disk = self.disk.lock();
+        let entry = disk.entries.get(&id).ok_or(io::ErrorKind::NotFound)?;
+        let rest = entry.output.iter().skip(usize::try_from(from.chunks).unwrap_or(usize::MAX));
+        Ok((rest.take(UPLOAD_CHUNKS_MAX).cloned().collect(), Vec::new()))
+    }
+
+    fn changed(&self) -> BoxFuture<'static, ()> {
+        let changed = self.changed.clone();
+        Box::pin(async move { changed.notified().await })
+    }
+}
