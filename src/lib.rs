@@ -2,6 +2,7 @@
 //!
 //! The layers below it are in `crates/`, `actors/` and `raft/`; see `ARCHITECTURE.md`.
 
+mod agent;
 pub mod bench;
 pub mod command_line;
 pub mod config;

@@ -122,7 +122,7 @@ fn read_token(path: &Path) -> Result<String, Failure> {
 }
 
 /// `node-1:7070` means `http://node-1:7070`.
-fn parse_address(text: &str) -> Result<Url, Failure> {
+pub(crate) fn parse_address(text: &str) -> Result<Url, Failure> {
     let full = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let url = Url::parse(&full).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
     url.ok_or_else(|| Failure::Usage(format!("`{text}` is not an address such as {ADDRESS}")))

@@ -136,7 +136,7 @@ impl Failure {
 }
 
 /// Formats an error with its causes, skipping a cause that the message already ends with.
-pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

@@ -18,7 +18,7 @@ pub(super) const NODE: &str = "node";
 /// Every section with its keys.
 const KEYS: [(&str, &[&str]); 12] = [
     ("cluster", &["name"]),
-    (NODE, &["id", "api", "peer", "data", "public_url", "listen_api", "listen_peer"]),
+    (NODE, &["id", "api", "peer", "data", "public_url", "listen_api", "listen_peer", "labels"]),
     (
         "raft",
         &[
@@ -68,6 +68,9 @@ const KEYS: [(&str, &[&str]); 12] = [
             "builtin",
             "process_allow",
             "env_deny",
+            "container_engine",
+            "container_images",
+            "container_mounts",
             "process_user",
             "process_users",
             "egress_allow",

@@ -17,6 +17,7 @@ const EXAMPLES: &[&str] = &[
     "node.listen_api",
     "node.listen_peer",
     "node.public_url",
+    "node.labels",
     "security.trusted_proxies",
     "security.issuer",
     "security.audience",

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Component, Path, PathBuf};
 
+use escapement_domain::agent::Labels;
 use escapement_domain::identifier::NodeId;
+use escapement_domain::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use reqwest::Url;
 
 use super::document::Section;
 use super::endpoint::Endpoint;
 use super::error::{ConfigFieldErrors, Place};
 use super::sections::Reader;
+use super::value::Entry;
 
 /// One node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +32,8 @@ pub struct NodeConfig {
     pub public_url: String,
     /// Whether `public_url` was configured, and not derived from `api`.
     pub has_public_url: bool,
+    /// The labels by which tasks select it as their host.
+    pub labels: Labels,
 }
 
 /// Reads the nodes, by ascending id.
@@ -77,6 +82,10 @@ fn read_one(
     });
     let allowed = "an http or https URL without query, such as https://scheduler.example";
     let given = reader.given("public_url", allowed, |entry| entry.text().and_then(public_url));
+    let allowed = format!(
+        "at most {LABELS_MAX} labels with names and values of up to {LABEL_BYTES_MAX} bytes, such as {{ role = \"db\" }}"
+    );
+    let labels = reader.given("labels", &allowed, labels).unwrap_or_default();
     let api: Endpoint = api?;
     let peer: Endpoint = peer?;
     let listen = (listen_api.unwrap_or_else(|| api.listen()), listen_peer.unwrap_or_else(|| peer.listen()));
@@ -84,7 +93,19 @@ fn read_one(
     let found = if api.is_unspecified() { peer.at_port(api.port()) } else { api.clone() };
     let has_public_url = given.is_some();
     let public_url = given.unwrap_or_else(|| format!("{scheme}://{found}"));
-    Some(NodeConfig { id: id?, api, peer, listen, data: data?, public_url, has_public_url })
+    Some(NodeConfig { id: id?, api, peer, listen, data: data?, public_url, has_public_url, labels })
+}
+
+fn labels(entry: &Entry) -> Option<Labels> {
+    let fits = |text: &str| text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control);
+    let label = |(name, values): (&str, Vec<&str>)| match values[..] {
+        [value] if !name.is_empty() && !name.contains('=') && fits(name) && fits(value) => {
+            Some((name.into(), value.into()))
+        }
+        _ => None,
+    };
+    let labels: Labels = entry.named_texts()?.into_iter().map(label).collect::<Option<_>>()?;
+    (labels.len() <= LABELS_MAX).then_some(labels)
 }
 
 fn public_url(text: &str) -> Option<String> {

@@ -21,7 +21,7 @@ const BUSY_WINDOW: Duration = Duration::from_millis(100);
 const BUSY_RECORDS: u64 = 4_096;
 
 /// Configures the allocator to hold little more memory than the node uses.
-pub(super) fn configure() {
+pub(crate) fn configure() {
     // Most allocations are small and scattered, so huge pages cost a fifth more memory.
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
         tracing::debug!(%error, "cannot disable transparent huge pages");

@@ -94,6 +94,7 @@ pub(super) fn build_environment(
     let backup_entropy = entropy.clone();
     let keys = keys.clone();
     let store = artifacts.clone();
+    let containers = rules.containers.clone();
     let make = move |projections: &Projections, service: &Service| -> Result<Executors, String> {
         let backups = backups(
             cluster,
@@ -103,12 +104,14 @@ pub(super) fn build_environment(
             backup_vault,
             backup_entropy,
         );
+        service.agent_service().issue_id_tokens_with(options.id_tokens.clone());
         let housekeeping = housekeeping(machine, projections.clone(), executor_clock.clone(), retention);
         let options =
             ExecutorOptions { artifacts: Some(artifact_exchange(service.clone(), store)), ..options };
         let (executors, runner) =
             executors(options, &executor_clock, housekeeping, backups, reports(service.clone()))
                 .map_err(|error| error.to_string())?;
+        containers.sweep();
         sender.set_runner(runner);
         service.task_service().accept_roles_of(keys.clone());
         let builtin = Arc::new(BuiltinGuard { executor: executors.builtin, service: service.clone(), keys });
@@ -142,7 +145,8 @@ pub(super) fn offers(execution: &ExecutionConfig) -> WorkerCapabilities {
             Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
         }
     };
-    WorkerCapabilities { images: Vec::new(), http: execution.http, builtin: execution.builtin, programs }
+    let images = execution.programs.containers.images.iter().map(|image| image.as_str().into()).collect();
+    WorkerCapabilities { images, http: execution.http, builtin: execution.builtin, programs }
 }
 
 fn traced(executors: Executors, spans: &Spans, clock: &Arc<dyn Clock>) -> Executors {

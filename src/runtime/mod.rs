@@ -3,7 +3,7 @@
 //! The node itself is assembled by [`escapement_node::assembly`].
 
 mod address_update;
-mod allocator;
+pub(crate) mod allocator;
 mod artifacts;
 mod backups;
 mod builtin_guard;
@@ -13,6 +13,7 @@ mod disk;
 mod environment;
 mod erasing;
 mod failure_log;
+mod host;
 mod key_server;
 mod keys;
 mod modes;
@@ -25,7 +26,7 @@ mod retention;
 mod run;
 mod run_error;
 mod scrub;
-mod service_manager;
+pub(crate) mod service_manager;
 mod settings;
 
 pub(crate) use keys::data_keys;

@@ -29,6 +29,7 @@ use super::certificates::Certificates;
 use super::environment::{find_warnings, warnings};
 use super::modes;
 use super::settings::record_settings;
+use crate::agent::HostSettings;
 use crate::config::{Config, NodeConfig};
 
 const REFUSED_WARNING: &str =
@@ -99,6 +100,7 @@ impl Reloader {
         keys: Keys,
         server: ServerControl,
         certificates: Arc<Certificates>,
+        host: watch::Sender<HostSettings>,
     ) {
         let Some(sender) = self.sender.get().cloned() else { return };
         let components = Arc::new(Components {
@@ -111,6 +113,7 @@ impl Reloader {
             keys,
             server,
             certificates,
+            host,
         });
         self.components.get_or_init(|| Arc::downgrade(&components));
         actix_web::rt::spawn(record_settings(

@@ -40,6 +40,7 @@ use super::certificates::Certificates;
 use super::cluster_log::log_cluster_changes;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
+use super::host::NodeHost;
 use super::keys::{data_keys, watch_token_keys};
 use super::observer::{count_outcomes, sample_raft_on_scrape};
 use super::ping_keys::store_migrated_ping_keys;
@@ -313,8 +314,9 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
     let certificates = Certificates::watch(tls, server.control());
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone());
     actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run());
+    let host = NodeHost::start(&config, &node_config, &node);
     if let Some(reloader) = reloader {
-        reloader.follow(&node, keys, server.control(), certificates);
+        reloader.follow(&node, keys, server.control(), certificates, host.settings.clone());
     }
     if membership == Membership::Alone {
         wait_for_leader(&node).await;
@@ -338,6 +340,7 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
     }
     notify_stopping(config.execution.stop_timeout);
     tracing::info!("shutting down: draining running attempts, then transferring leadership");
+    host.stop().await;
     node.stop(config.execution.stop_timeout).await;
     server.stop().await;
     traces.finish().await;
@@ -524,6 +527,7 @@ async fn sample_gauges(machine: Arc<Machine>, projections: Projections, metrics:
             metrics.breakers_are(replica.queue().breakers().map(|(_, _, known)| known.state.name()));
             metrics.notifications.sample(replica.notifications());
             metrics.monitors.sample(replica);
+            metrics.agents.sample(replica);
         });
         metrics.read_model_lag.set(projections.lag());
     }

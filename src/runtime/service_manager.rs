@@ -16,10 +16,10 @@ fn notify_systemd(state: NotifyState<'_>) {
 }
 
 /// Reports readiness, then pings the watchdog from the actors' thread, so that a hung node is restarted.
-pub(super) fn notify_ready() {
+pub(crate) fn notify_ready() {
     notify_systemd(NotifyState::Ready);
     let Some(watchdog_timeout) = watchdog_enabled() else { return };
-    actix_web::rt::spawn(async move {
+    tokio::spawn(async move {
         loop {
             notify_systemd(NotifyState::Watchdog);
             tokio::time::sleep(watchdog_timeout / PINGS_PER_TIMEOUT).await;
@@ -28,7 +28,7 @@ pub(super) fn notify_ready() {
 }
 
 /// Reports that the node is stopping, and extends the unit's `TimeoutStopSec` to cover `stop_timeout`.
-pub(super) fn notify_stopping(stop_timeout: Duration) {
+pub(crate) fn notify_stopping(stop_timeout: Duration) {
     notify_systemd(NotifyState::Stopping);
     // The crate's own variant has 32 bits, which hold only 71 minutes.
     notify_systemd(NotifyState::Custom(&format!(

@@ -30,6 +30,8 @@ use tokio::sync::oneshot;
 
 use self::actor::{DispatcherActor, GetStatus};
 use self::draining::Drain;
+pub use self::orders::order_of;
+pub use self::outbox::outcome_of;
 use crate::machine::Machine;
 use crate::ports::{Clock, Entropy, Executors, Leader, Observer, OutputStore};
 use crate::supervisor::Supervised;

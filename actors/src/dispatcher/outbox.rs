@@ -111,7 +111,8 @@ fn bytes_of(result: &AttemptResult) -> usize {
 
 /// Converts an attempt's end to an outcome within the size limits. An oversized result is truncated and does
 /// not fail the attempt.
-pub(super) fn outcome_of(end: AttemptEnd, result_bytes_max: usize) -> AttemptOutcome {
+#[must_use]
+pub fn outcome_of(end: AttemptEnd, result_bytes_max: usize) -> AttemptOutcome {
     match end {
         AttemptEnd::Succeeded { result } => AttemptOutcome::Succeeded(bounded(result, result_bytes_max)),
         AttemptEnd::Failed(failure) => AttemptOutcome::Failed(Failure {

@@ -86,6 +86,12 @@ impl EgressRule {
         Self { allow: allow.into_iter().collect() }
     }
 
+    /// The ranges that are allowed in addition to public addresses.
+    #[must_use]
+    pub fn ranges(&self) -> &[Cidr] {
+        &self.allow
+    }
+
     /// Checks an address that is about to be connected to.
     ///
     /// # Errors

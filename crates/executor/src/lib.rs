@@ -1,4 +1,4 @@
-//! Executors that run attempts: HTTP calls, programs and built-in operations.
+//! Executors that run attempts: HTTP calls, programs, containers and built-in operations.
 //!
 //! Invariants: an attempt ends by its timeout. Nothing that it started outlives it, even if the node is
 //! killed. It reaches only what this node's configuration allows, whatever a name resolves to at the time of
@@ -9,6 +9,7 @@ mod action_runner;
 mod builtin;
 mod callbacks;
 mod cgroups;
+mod container;
 mod descriptors;
 mod egress;
 mod http;
@@ -39,6 +40,7 @@ use escapement_domain::limits::ERROR_BYTES_MAX;
 pub use self::action_runner::ActionRunner;
 pub use builtin::{Backups, BuiltinExecutor, Housekeeping, Reports};
 pub use callbacks::{CallbackMessage, CallbackResponse, CallbackStatus, Callbacks};
+pub use container::{ATTEMPT_FILES, ContainerRules, check_container_variable, check_image, check_mount_path};
 pub use descriptors::raise_open_file_limit as take_all_descriptors;
 pub use egress::{Cidr, EgressRefused, EgressRule};
 pub use http::{HttpExecutor, Route};
@@ -46,6 +48,7 @@ pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
 pub use parameters::{ParameterSchema, count_patterns, with_checked_values};
 pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
+pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
@@ -149,8 +152,28 @@ pub fn executors(
 
 /// Restores the original open file limit and umask, before this process calls `exec`.
 pub fn restore_process_defaults() {
-    descriptors::original_limit().into_iter().for_each(|given| drop(descriptors::set_soft_limit(given)));
-    umask::original_umask().into_iter().for_each(umask::set_umask);
+    ProcessDefaults::original().restore();
+}
+
+/// The open file limit and umask that a process was started with, and that its programs get.
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
+pub struct ProcessDefaults {
+    open_files: Option<u64>,
+    umask: Option<u32>,
+}
+
+impl ProcessDefaults {
+    /// Those of this process, as far as it has changed them.
+    #[must_use]
+    pub fn original() -> Self {
+        Self { open_files: descriptors::original_limit(), umask: umask::original_umask() }
+    }
+
+    /// Applies them to this process.
+    pub fn restore(self) {
+        self.open_files.into_iter().for_each(|given| drop(descriptors::set_soft_limit(given)));
+        self.umask.into_iter().for_each(umask::set_umask);
+    }
 }
 
 /// A failed attempt with the failure class `Other`.

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 ///
 /// # Errors
 /// The system error for the first entry that cannot be removed.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+pub fn remove(path: &Path) -> io::Result<()> {
     match unlinkat(CWD, path, AtFlags::empty()) {
         Err(Errno::ISDIR) => Ok(ignore_missing(flatten(path).and_then(|()| rmdir(path)))?),
         other => Ok(ignore_missing(other)?),

@@ -2,14 +2,16 @@
 
 use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_formats::json::shown;
+use serde::{Deserialize, Serialize};
 
+use super::container::ContainerRules;
 use super::users::ProcessUsers;
 
 /// Default limit on the artifacts of an attempt, in bytes.
 const ARTIFACT_BYTES: u64 = 1 << 30;
 
 /// A node's rules for programs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessRules {
     /// Which programs may run.
     pub policy: ProcessPolicy,
@@ -23,6 +25,8 @@ pub struct ProcessRules {
     pub output_bytes_max: usize,
     /// Maximum size of the artifacts of an attempt, in bytes.
     pub artifact_bytes: u64,
+    /// Which containers may run.
+    pub containers: ContainerRules,
 }
 
 impl Default for ProcessRules {
@@ -35,12 +39,13 @@ impl Default for ProcessRules {
             output_bytes: OUTPUT_BYTES,
             output_bytes_max: OUTPUT_BYTES_MAX,
             artifact_bytes: ARTIFACT_BYTES,
+            containers: ContainerRules::default(),
         }
     }
 }
 
 /// Which programs a node runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcessPolicy {
     /// Any program. For development only.
     Any,
@@ -68,7 +73,7 @@ impl ProcessPolicy {
 
 /// The environment variables that a task may not set: exact names, or prefixes followed by `*`. The default
 /// denies none.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnvDeny(pub Vec<String>);
 
 impl EnvDeny {

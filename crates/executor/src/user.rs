@@ -16,7 +16,7 @@ use rustix::fs::{FileType, fstat};
 use serde::{Deserialize, Serialize};
 
 /// A user in the configuration: a name or `UID:GID`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProgramUser(String);
 
 impl ProgramUser {

@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use serde::{Deserialize, Serialize};
+
 use super::user::{ProgramUser, RunAs, UserAccount, UserError};
 
 /// The users that programs run as.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessUsers {
     /// The users that a task may choose, by tenant name. The first is the default.
     pub by_tenant: BTreeMap<String, Vec<ProgramUser>>,
@@ -93,6 +95,11 @@ impl Identities {
             found,
             node: Identity { run_as: None, account: UserAccount::of(None) },
         })
+    }
+
+    /// The node's own user.
+    pub(crate) fn node(&self) -> &Identity {
+        &self.node
     }
 
     /// The user for a tenant's program; see [`ProcessUsers::choose`].

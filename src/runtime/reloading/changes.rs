@@ -10,7 +10,10 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 18] = [
+const RELOADED: [&str; 21] = [
+    "execution.container_engine",
+    "execution.container_images",
+    "execution.container_mounts",
     "execution.env_deny",
     "execution.process_user",
     "execution.process_users",

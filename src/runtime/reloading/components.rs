@@ -11,8 +11,10 @@ use escapement_security::{DataKeys, Keys, Vault};
 use escapement_service::Service;
 use escapement_service::notifications::Sender;
 use escapement_telemetry::change_level;
+use tokio::sync::watch;
 
 use super::changes::Changes;
+use crate::agent::HostSettings;
 use crate::config::{Config, MasterKeySource, NodeConfig};
 use crate::runtime::certificates::Certificates;
 use crate::runtime::environment::offers;
@@ -32,6 +34,7 @@ pub(super) struct Components {
     pub(super) keys: Keys,
     pub(super) server: ServerControl,
     pub(super) certificates: Arc<Certificates>,
+    pub(super) host: watch::Sender<HostSettings>,
 }
 
 /// The configuration key under which a change of the master keys is reported.
@@ -84,6 +87,7 @@ impl Components {
         rules.apply();
         self.service.cluster_service().set_process_rules(execution.programs.clone());
         self.dispatcher.reconfigure(execution.slots, offers(execution));
+        self.host.send_replace(HostSettings::of_node(execution));
         self.sender.set_mail_server(mail);
         self.keys.set_trusted(next.trusted.clone());
         self.server.trust_proxies(next.trusted_proxies.clone());

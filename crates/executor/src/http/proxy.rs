@@ -10,6 +10,7 @@ use hyper::Uri;
 use hyper::header::HeaderValue;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use reqwest::Url;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -19,7 +20,7 @@ use super::connector::Error;
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// Proxy and CA settings for outbound calls.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     /// The proxy URL for `http` targets.
     pub http_proxy: Option<String>,

@@ -1,0 +1,165 @@
+//! The node as a host: an agent inside the node, for tasks that select it or set `lost_after`.
+//!
+//! It starts only when it is needed, so that other clusters get no events and no thread from it. It has its own
+//! thread, because it syncs its journal. Its files are below `host`, which the node's clean-up of `work` and of
+//! file modes does not touch, and stopping it leaves its attempts running.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::agent::AgentDependencies;
+use escapement_actors::machine::Machine;
+use escapement_domain::agent::{AgentId, FORMAT, Labels, node_host};
+use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_node::assembly::Node;
+use escapement_node::clock::SystemEntropy;
+use escapement_service::Service;
+use escapement_service::agents::LocalCluster;
+use escapement_service::agents::gateway::AuthenticatedAgent;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::agent::{DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory};
+use crate::config::{Config, NodeConfig};
+
+/// The shortest time between two checks whether the host is needed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The delay after the first failed registration. It doubles up to the maximum.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+
+/// The handle of a node's host.
+pub(super) struct NodeHost {
+    /// The rules for attempts that start from now on.
+    pub(super) settings: watch::Sender<HostSettings>,
+    stop: CancellationToken,
+    task: JoinHandle<()>,
+}
+
+struct Host {
+    node: NodeId,
+    labels: Arc<Labels>,
+    directory: PathBuf,
+    machine: Arc<Machine>,
+    service: Service,
+    settings: watch::Receiver<HostSettings>,
+    stop: CancellationToken,
+}
+
+impl NodeHost {
+    pub(super) fn start(config: &Config, node_config: &NodeConfig, node: &Node) -> Self {
+        let settings = watch::Sender::new(HostSettings::of_node(&config.execution));
+        let stop = CancellationToken::new();
+        let host = Host {
+            node: node_config.id,
+            labels: Arc::new(node_config.labels.clone()),
+            directory: node_config.data.join("host"),
+            machine: node.machine.clone(),
+            service: node.service.clone(),
+            settings: settings.subscribe(),
+            stop: stop.clone(),
+        };
+        let task = tokio::spawn(async move {
+            if let Err(error) = host.run_when_needed().await {
+                tracing::error!(%error, "this node cannot run tasks with `hosts` or `lost_after` until it is restarted");
+            }
+        });
+        Self { settings, stop, task }
+    }
+
+    /// Tells the cluster that the host takes no more work.
+    pub(super) async fn stop(self) {
+        self.stop.cancel();
+        // A panic has been logged.
+        let _ = self.task.await;
+    }
+}
+
+impl Host {
+    fn id(&self) -> AgentId {
+        (TenantId::CLUSTER, node_host(self.node))
+    }
+
+    async fn until_needed(&self) {
+        let (id, mut applied) = (self.id(), self.machine.watch_applied());
+        while !self.machine.read(|replica| {
+            replica.format() >= FORMAT
+                && (!self.labels.is_empty()
+                    || replica.agents().get(&id).is_some()
+                    || replica.queue().waits_for_node_host(&id.1))
+        }) {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            // It cannot fail, because the machine has the sender.
+            let _ = applied.changed().await;
+        }
+    }
+
+    async fn run_when_needed(self) -> io::Result<()> {
+        if self.stop.run_until_cancelled(self.until_needed()).await.is_none() {
+            return Ok(());
+        }
+        let (done, outcome) = oneshot::channel();
+        let work = move || drop(done.send(actix_web::rt::System::new().block_on(self.run())));
+        std::thread::Builder::new().name("host".into()).spawn(work)?;
+        outcome.await.map_err(io::Error::other)?
+    }
+
+    async fn register(&self) {
+        let mut delay = RETRY_DELAY_MIN;
+        loop {
+            self.until_needed().await;
+            let report = self.settings.borrow().report();
+            match self.service.agent_service().put_node(self.labels.clone(), report).await {
+                Ok(()) => return,
+                // The first failures are normal while a leader is elected.
+                Err(error) if delay < RETRY_DELAY_MAX => {
+                    tracing::debug!(%error, "cannot register as a host yet")
+                }
+                Err(error) => tracing::warn!(%error, "cannot register this node as a host; will retry"),
+            }
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(RETRY_DELAY_MAX);
+        }
+    }
+
+    fn input_source(&self) -> InputSource {
+        let (service, node) = (self.service.clone(), self.node);
+        Arc::new(move |(execution, _)| {
+            let (service, agent) = (service.clone(), AuthenticatedAgent::of_node(node));
+            Box::pin(async move {
+                let inputs = service.agent_service().inputs(&agent, execution).await;
+                inputs.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))
+            })
+        })
+    }
+
+    async fn run(self) -> io::Result<()> {
+        create_directory(&self.directory, TRAVERSABLE)?;
+        let supervisors = DiskSupervisors::open(&self.directory, self.settings.clone(), self.input_source())?;
+        let mut settings = self.settings.clone();
+        let (reports, report) = watch::channel(settings.borrow().report());
+        tokio::spawn(async move {
+            while settings.changed().await.is_ok() {
+                reports.send_replace(settings.borrow().report());
+            }
+        });
+        let dependencies = AgentDependencies {
+            cluster: Arc::new(LocalCluster::new(self.service.clone(), self.id())),
+            supervisors: Arc::new(supervisors),
+            entropy: Arc::new(SystemEntropy),
+            report,
+        };
+        while self.stop.run_until_cancelled(self.register()).await.is_some() {
+            let Err(reason) = escapement_actors::agent::run(dependencies.clone(), self.stop.clone()).await
+            else {
+                break;
+            };
+            tracing::warn!(reason, "this node is no longer registered as a host");
+            self.stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY_MAX)).await;
+        }
+        Ok(())
+    }
+}
