@@ -49,7 +49,7 @@ In JSON a task needs a name, a trigger and an action:
     \"action\": {\"type\": \"http\", \"method\": \"POST\", \"url\": \"https://runner.example/suites/7\"},
     \"retry\": {\"max_attempts\": 5}, \"overlap\": \"skip\" }
 
-Triggers: cron, rrule, interval (every), once (at), event, after, manual. Actions: http, process, queue, builtin.
+Triggers: cron, rrule, interval (every), once (at), event, after, manual. Actions: http, process, container, queue, builtin.
 Try a cron expression out first with `escapement schedule preview`.";
 
 const LIST_EXAMPLES: &str = "\

@@ -8,7 +8,7 @@ use escapement_actors::worker::{default_lease, shortest_lease};
 use escapement_domain::codec::{OLDEST, VERSION};
 use escapement_domain::limits::{SLOTS_MAX, SPAN_MAX};
 use escapement_executor::{
-    Cidr, EgressRule, EnvDeny, ProcessPolicy, ProcessRules, ProcessUsers, ProgramUser, Route,
+    Cidr, ContainerRules, EgressRule, EnvDeny, ProcessPolicy, ProcessRules, ProcessUsers, ProgramUser, Route,
 };
 use escapement_formats::duration::parse_with_months;
 use escapement_store::ArchiveLocation;
@@ -256,7 +256,7 @@ fn execution(
     let http = reader.flag("http", true);
     let builtin = reader.flag("builtin", true);
     let programs = programs(&mut reader);
-    let runs_programs = programs.policy != ProcessPolicy::Listed(Vec::new());
+    let runs_programs = programs.policy != ProcessPolicy::Listed(Vec::new()) || !programs.containers.images.is_empty();
     let slots = reader.number("slots", default_slots(runs_programs), 1..=SLOTS_MAX.into());
     let ranges: Vec<Cidr> = reader.list("egress_allow", "a list of ranges of addresses", |text| text.parse());
     let route = route(&mut reader, directory);
@@ -327,6 +327,19 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
             ProcessRules::default().artifact_bytes,
             1 << 10..=1 << 40,
         ),
+        containers: containers(reader),
+    }
+}
+
+fn containers(reader: &mut Reader<'_>) -> ContainerRules {
+    let images = "a list of images, each with an optional `*` at its end";
+    let mounts = "a list of absolute paths, each with an optional `/*` at its end";
+    ContainerRules {
+        engine: reader.given("container_engine", "the absolute path of Podman or Docker", |entry| {
+            entry.text().and_then(|text| ContainerRules::parse_engine(text).ok())
+        }),
+        images: reader.list("container_images", images, ContainerRules::parse_image),
+        mounts: reader.list("container_mounts", mounts, ContainerRules::parse_mount),
     }
 }
 

@@ -261,7 +261,7 @@ fn text_of(action: &mut Action) -> Option<&mut String> {
         Action::Http(call) => call.body.as_mut(),
         Action::Queue { payload, .. } => payload.as_mut(),
         Action::Builtin { parameters, .. } => parameters.as_mut(),
-        Action::Process(_) | Action::Workflow { .. } => None,
+        Action::Process(_) | Action::Container(..) | Action::Workflow { .. } => None,
     }
 }
 

@@ -22,6 +22,7 @@ fn summary(step: &Value) -> String {
     let mut parts = vec![match action["type"].as_str() {
         Some("http") => format!("{} {}", text(&action["method"]), text(&action["url"])),
         Some("process") => action.get("program").map_or_else(|| "Shell command".into(), text),
+        Some("container") => format!("Container {}", text(&action["image"])),
         Some("queue") => format!("Queue {}", text(&action["queue"])),
         Some(_) => format!("Built-in {}", text(&action["operation"])),
         None => step["approval"]
