@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use escapement_domain::agent::protocol::AttemptId;
+use escapement_domain::agent::{AgentId, AgentRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request, WorkerCapabilities};
 use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
@@ -20,6 +22,26 @@ pub struct Submission {
     pub client: Client,
     /// The requested operation.
     pub intent: Intent,
+}
+
+/// What the agents of one node have sent since its last batch. It is safe to repeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentBatch {
+    /// The agents that sent a heartbeat.
+    pub heartbeats: Vec<AgentId>,
+    /// Independent requests, each of which fits into one command of the scheduler.
+    pub requests: Vec<AgentRequest>,
+}
+
+/// The leader's acknowledgement of the heartbeats in an [`AgentBatch`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentBatchReply {
+    /// The log index that a state must reach before the agents get a response from it.
+    pub index: u64,
+    /// The attempts of these agents that the leader has given up.
+    pub given_up: Vec<AttemptId>,
+    /// Why some of the requests may not be committed.
+    pub uncommitted: Option<SubmitError>,
 }
 
 /// An operation requested by a client.

@@ -23,7 +23,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use crate::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
+};
 
 pub use artifacts::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter,
@@ -294,6 +296,13 @@ pub trait Leader: Send + Sync + 'static {
     /// # Errors
     /// As [`Leader::submit`].
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>>;
+    /// Sends the heartbeats and updates of this node's agents to the leader. By default, agents are not served.
+    ///
+    /// # Errors
+    /// As [`Leader::submit`].
+    fn sync_agents(&self, _batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        Box::pin(async { Err(SubmitError::Stopped { reason: "this leader does not serve agents".into() }) })
+    }
 }
 
 /// The log of this node.

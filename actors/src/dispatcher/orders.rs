@@ -8,7 +8,9 @@ use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Operation};
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::inputs;
 use escapement_domain::task::sealed::Sealed;
 
@@ -77,17 +79,34 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
     {
         return Work::Nothing;
     }
+    match build_order(replica, open, token, definition, values) {
+        Ok(order) => Work::Order(Box::new(order)),
+        Err(failure) => Work::Impossible(failure),
+    }
+}
+
+/// Builds the order of an execution's attempt, whoever holds it.
+///
+/// # Errors
+/// The failure of an attempt whose action cannot be read or prepared.
+pub fn order_of(replica: &Replica, open: &Execution, token: u64) -> Result<AttemptOrder, Failure> {
+    let definition = open.definition.open_definition().map_err(|error| Failure::new(error.to_string()))?;
+    build_order(replica, open, token, definition, replica.values_of(open))
+}
+
+fn build_order(
+    replica: &Replica,
+    open: &Execution,
+    token: u64,
+    definition: Definition,
+    values: Option<AttemptValues>,
+) -> Result<AttemptOrder, Failure> {
     let cause = replica.cause_of(open);
     let without_cause = cause.is_none() && !definition.inputs.is_empty();
-    let action = match inputs::action_of(definition, cause.as_deref()) {
-        Ok(action) => action,
-        Err(error) => {
-            let failure = Failure { class: FailureClass::Inputs, ..Failure::new(error.to_string()) };
-            return Work::Impossible(failure);
-        }
-    };
+    let action = inputs::action_of(definition, cause.as_deref())
+        .map_err(|error| Failure { class: FailureClass::Inputs, ..Failure::new(error.to_string()) })?;
     let task = replica.tasks().get(open.slot).filter(|task| task.id == open.task);
-    Work::Order(Box::new(AttemptOrder {
+    Ok(AttemptOrder {
         tenant: replica.tenant_name(open.tenant).map(|name| name.to_string()).unwrap_or_default(),
         task: open.task,
         owner: task.map(|task| task.owner.to_string()).unwrap_or_default(),
@@ -103,5 +122,5 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
         timeout: open.rules.timeout,
         correlation_id: open.correlation().to_string(),
         retry_items: open.retry_items.as_ref().and_then(Sealed::text).map(str::to_owned),
-    }))
+    })
 }

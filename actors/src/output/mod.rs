@@ -5,6 +5,7 @@
 //! crash loses unflushed output.
 
 mod packs;
+mod uploaded;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +23,7 @@ use crate::persistence::damage::DamageList;
 use crate::persistence::keys;
 use crate::ports::{Files, OutputChunk, OutputSink, OutputStore, OutputStream, Storage, Write};
 use packs::{LOST, Packs};
+pub use uploaded::UploadedOutput;
 
 /// Default limit on the output kept per attempt, in bytes.
 pub const OUTPUT_BYTES: usize = 1024 * 1024;
@@ -136,6 +138,8 @@ pub struct CapturedOutput {
     packs: Arc<Packs>,
     waiting: Mutex<OutputBuffer>,
     wake: Notify,
+    /// Notified after each flush.
+    written: Notify,
     /// Subscribers to each execution's output.
     followers: Mutex<BTreeMap<ExecutionId, watch::Sender<()>>>,
 }
@@ -176,7 +180,7 @@ impl CapturedOutput {
     ) -> io::Result<Arc<Self>> {
         let (waiting, followers) = Default::default();
         let packs = Arc::new(Packs::open(storage, files, damage)?);
-        Ok(Arc::new(Self { packs, waiting, wake: Notify::new(), followers }))
+        Ok(Arc::new(Self { packs, waiting, wake: Notify::new(), written: Notify::new(), followers }))
     }
 
     /// Reads an execution's output on this node after a cursor, for one attempt or all.
@@ -269,6 +273,7 @@ impl CapturedOutput {
     /// Drops the written output from memory.
     pub(crate) fn flushed(&self) {
         self.waiting.lock().writing = Arc::default();
+        self.written.notify_waiters();
     }
 
     /// Adds a line to its attempt's open pack, or to a new one after a flush. Returns `false` if the buffer

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseFuture, StreamHandler};
+use escapement_domain::agent::AgentRequest;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::LEASE_ENDS_PER_COMMAND_MAX;
@@ -15,14 +16,18 @@ use escapement_domain::planted::{self, Bug};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::timestamp::Span;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::LeasesDependencies;
+use super::contact::{ContactTable, silence_requests};
 use super::external::ExternalLeases;
 use super::length::{RECORDED_SINCE, should_record};
 use super::table::{LeaseTable, WorkerKey, WorkerStatus};
-use crate::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError};
+use crate::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError,
+};
 use crate::ports::{Leadership, leadership_changes};
 use crate::supervisor::Lifeline;
 
@@ -53,6 +58,16 @@ impl Message for ExtendLease {
     type Result = ();
 }
 
+/// The heartbeats and updates of one node's agents.
+pub(super) struct SyncAgents {
+    pub(super) batch: AgentBatch,
+    pub(super) reply: oneshot::Sender<Result<AgentBatchReply, SubmitError>>,
+}
+
+impl Message for SyncAgents {
+    type Result = ();
+}
+
 /// Requests the remaining time of each lease.
 pub(super) struct GetRemaining;
 
@@ -67,6 +82,10 @@ pub(super) struct LeaseActor {
     external: Arc<Mutex<ExternalLeases>>,
     /// Whether a proposal to end external leases is in flight.
     ending: bool,
+    /// Contact with agents. Each term has its own table.
+    contact: Arc<Mutex<ContactTable>>,
+    /// Whether changes in the condition of agents are being proposed.
+    recording_contact: bool,
     /// The term that this node leads, once the state is known to be complete.
     leading: Option<u64>,
     /// When that term began here, on the monotonic clock.
@@ -89,6 +108,8 @@ impl LeaseActor {
             table: Arc::default(),
             external: Arc::default(),
             ending: false,
+            contact: Arc::default(),
+            recording_contact: false,
             leading: None,
             leading_since: Duration::ZERO,
             recording: false,
@@ -118,6 +139,7 @@ impl LeaseActor {
                 let until = actor.leading_since + recorded_lease(&actor.dependencies);
                 actor.dependencies.machine.read(|replica| actor.table.lock().begin(replica.workers(), until));
                 actor.external.lock().begin();
+                actor.contact = Arc::default();
                 actor.leading = Some(term);
             }
         }));
@@ -147,6 +169,29 @@ impl LeaseActor {
             }));
         }
         self.sweep_external(now, ctx);
+        self.sweep_agents(now, ctx);
+    }
+
+    /// Proposes the changes in the condition of agents and their attempts.
+    fn sweep_agents(&mut self, now: Duration, ctx: &mut Context<Self>) {
+        if self.recording_contact {
+            return;
+        }
+        let findings = self.dependencies.machine.read(|replica| self.contact.lock().sweep(replica, now));
+        if let Some((silent, online)) = findings.outage {
+            tracing::warn!(
+                silent,
+                online,
+                "most agents went silent at once: check the cluster's own network; they stay online for five more minutes"
+            );
+        }
+        let requests = findings.requests();
+        if requests.is_empty() {
+            return;
+        }
+        self.recording_contact = true;
+        let proposed = propose_for_agents(self.dependencies.clone(), requests);
+        ctx.spawn(wrap_future(proposed).map(|_, actor: &mut Self, _| actor.recording_contact = false));
     }
 
     /// Brings the recorded bound for leases in line with this leader's configuration, as soon as that is
@@ -296,6 +341,53 @@ async fn extend_external(
     }))
 }
 
+/// Proposes requests together, and returns the last log index among them.
+async fn propose_for_agents(
+    dependencies: LeasesDependencies,
+    requests: Vec<AgentRequest>,
+) -> Result<u64, SubmitError> {
+    if requests.is_empty() {
+        return Ok(0);
+    }
+    let stamp = dependencies.clocks.stamp(dependencies.machine.read(Replica::log_time))?;
+    let proposals = requests.into_iter().map(|request| {
+        let command = Command { stamp, origin: Origin::Scheduler, request: Request::Agent(request, Since) };
+        dependencies.log.propose(command.encode())
+    });
+    let mut index = 0;
+    for response in join_all(proposals).await {
+        let response = response?;
+        if let Err(rejection) = response.outcome {
+            tracing::warn!(%rejection, "an update of an agent was rejected");
+        }
+        index = index.max(response.index);
+    }
+    Ok(index)
+}
+
+/// Commits a batch's requests and acknowledges its heartbeats, which the table has already recorded.
+async fn sync_agents(
+    dependencies: LeasesDependencies,
+    contact: Arc<Mutex<ContactTable>>,
+    term: u64,
+    batch: AgentBatch,
+) -> Result<AgentBatchReply, SubmitError> {
+    // The barrier proves that no other node has led, and given up an attempt, since the heartbeats were sent.
+    let (committed, confirmed) = futures::join!(
+        propose_for_agents(dependencies.clone(), batch.requests),
+        dependencies.log.read_barrier()
+    );
+    let confirmed = confirmed?;
+    if !leads(&dependencies, term) {
+        return Err(SubmitError::NotLeader { leader: dependencies.log.leadership().borrow().leader });
+    }
+    // An agent forgets an attempt that a response omits. If the next leader still listed it, it would start again.
+    let given_up = contact.lock().given_up(&batch.heartbeats);
+    let recorded = propose_for_agents(dependencies, silence_requests(&given_up).collect()).await?;
+    let index = confirmed.max(recorded).max(committed.as_ref().copied().unwrap_or(0));
+    Ok(AgentBatchReply { index, given_up, uncommitted: committed.err() })
+}
+
 impl Actor for LeaseActor {
     type Context = Context<Self>;
 
@@ -352,6 +444,25 @@ impl Handler<ExtendLease> for LeaseActor {
         let received = self.dependencies.clock.monotonic();
         let response =
             extend_external(self.dependencies.clone(), self.external.clone(), term, heartbeat, received);
+        ctx.spawn(wrap_future(response).map(move |response, _: &mut Self, _| drop(reply.send(response))));
+    }
+}
+
+impl Handler<SyncAgents> for LeaseActor {
+    type Result = ();
+
+    fn handle(&mut self, SyncAgents { batch, reply }: SyncAgents, ctx: &mut Self::Context) {
+        let Some(term) = self.leading.filter(|term| leads(&self.dependencies, *term)) else {
+            let leader = self.dependencies.log.leadership().borrow().leader;
+            // The caller may have stopped waiting, here and below.
+            let _ = reply.send(Err(SubmitError::NotLeader { leader }));
+            return;
+        };
+        let received = self.dependencies.clock.monotonic();
+        self.dependencies
+            .machine
+            .read(|replica| self.contact.lock().receive(replica, &batch.heartbeats, received));
+        let response = sync_agents(self.dependencies.clone(), self.contact.clone(), term, batch);
         ctx.spawn(wrap_future(response).map(move |response, _: &mut Self, _| drop(reply.send(response))));
     }
 }

@@ -4,7 +4,7 @@
 //! draining and losing a worker are commands. The lease table is in memory: a new leader grants every known
 //! worker a full lease from the moment it leads. A renewal gets a response only after the log has confirmed
 //! this node's leadership, so no worker trusts a lease from a leader that was deposed before the renewal was
-//! sent. External workers have one lease per attempt, handled the same way.
+//! sent. External workers have one lease per attempt, handled the same way, and so are the heartbeats of agents.
 //!
 //! Invariant: once a leader has reported to a worker that it is lost, that leader never renews its lease.
 //! Does not contain: assigning attempts (the replicated state does that), or the worker's side (see
@@ -12,6 +12,7 @@
 
 mod actor;
 pub mod clocks;
+mod contact;
 mod external;
 mod length;
 mod table;
@@ -25,10 +26,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use self::actor::{ExtendLease, GetRemaining, LeaseActor, Renew};
+use self::actor::{ExtendLease, GetRemaining, LeaseActor, Renew, SyncAgents};
 use self::clocks::ClockWatch;
 pub use self::length::{default_lease, shortest_lease};
-use crate::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError};
+use crate::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError,
+};
 use crate::machine::Machine;
 use crate::ports::{Clock, Log};
 use crate::supervisor::Supervised;
@@ -96,6 +99,22 @@ impl Leases {
     ) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>> {
         let (reply, response) = oneshot::channel();
         let sent = self.actor.address().try_send(ExtendLease { heartbeat, reply });
+        async move {
+            match sent {
+                Ok(()) => response.await.unwrap_or(Err(SubmitError::Unknown)),
+                Err(_) => Err(SubmitError::Busy),
+            }
+        }
+        .boxed()
+    }
+
+    /// Records the heartbeats of agents and commits their updates. Can be called from any thread.
+    ///
+    /// # Errors
+    /// [`SubmitError`], which says what the node should do. Batches are safe to repeat.
+    pub fn sync_agents(&self, batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        let (reply, response) = oneshot::channel();
+        let sent = self.actor.address().try_send(SyncAgents { batch, reply });
         async move {
             match sent {
                 Ok(()) => response.await.unwrap_or(Err(SubmitError::Unknown)),

@@ -13,6 +13,8 @@ pub(crate) enum Access {
     /// As [`Access::Token`]. A request without `Authorization` reaches the handler too, which then requires
     /// the attempt's lease token in the body.
     TokenOrLeaseToken(Requirement, Scope),
+    /// The holder of an agent key. No other route accepts such a key.
+    AgentKey,
     /// Anyone, but a form must come from this site. The session cookie is not read.
     PublicPage,
     /// Anyone. The handler shows the sign-in form unless the session cookie is valid.

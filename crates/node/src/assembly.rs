@@ -24,6 +24,7 @@ use escapement_domain::schedule::zone_data_version;
 use escapement_executor::{Callbacks, ProcessRules};
 use escapement_raft::{Disk, Formation, Group, Options, StartError, Transport, form};
 use escapement_security::Vault;
+use escapement_service::agents::gateway::GatewayDependencies;
 use escapement_service::notifications::Messenger;
 use escapement_service::{Configuration, Service, ServiceDependencies};
 use escapement_telemetry::{Spans, TracedLeader};
@@ -43,6 +44,7 @@ use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
 use super::recovery::WorkerGate;
 use super::removal::Removal;
+use super::removed_hosts::remove_hosts_of_former_members;
 use super::repairer::check_ends;
 use super::state_machine::StateMachine;
 use super::timekeeping::{Timekeeper, step_down_with_a_bad_clock};
@@ -376,6 +378,7 @@ impl Core {
     fn start_actors(self, environment: NodeEnvironment, lease: Duration) -> Result<Node, AssemblyError> {
         let peers = self.start_peer_handler(&environment, lease);
         let service = self.service(&environment);
+        self.serve_agents(&service, &environment);
         let timekeeper = self.timekeeper(&environment);
         tokio::task::spawn_local(self.formats(environment.newest_format).run());
         let Self {
@@ -443,6 +446,16 @@ impl Core {
             divergence,
             _peers: peers,
         })
+    }
+
+    fn serve_agents(&self, service: &Service, environment: &NodeEnvironment) {
+        service.agent_service().start_gateway(GatewayDependencies {
+            node: self.node,
+            output: self.projections.output().clone(),
+            artifacts: environment.artifacts.clone(),
+        });
+        let (group, leadership) = (self.group.clone(), self.leadership.clone());
+        tokio::task::spawn_local(remove_hosts_of_former_members(service.clone(), group, leadership));
     }
 
     fn timekeeper(&self, environment: &NodeEnvironment) -> Timekeeper {

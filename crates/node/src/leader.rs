@@ -5,8 +5,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
+};
 use escapement_actors::ports::{Clock, Leader, Leadership};
+use escapement_domain::codec::Since;
 use escapement_domain::command::Report;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::response::CommandResponse;
@@ -164,6 +167,16 @@ impl Leader for LeaderFinder {
             _ => None,
         };
         Box::pin(self.clone().send(heartbeat, PeerRequest::Heartbeat, RENEWAL_TIMEOUT, local, read))
+    }
+
+    fn sync_agents(&self, batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        let to_request = |batch| PeerRequest::Agents { batch, since: Since };
+        let local = |leader: &dyn Leader, batch| leader.sync_agents(batch);
+        let read = |reply| match reply {
+            Reply::Agents { reply, .. } => Some(reply),
+            _ => None,
+        };
+        Box::pin(self.clone().send(batch, to_request, RENEWAL_TIMEOUT, local, read))
     }
 }
 

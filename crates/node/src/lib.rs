@@ -23,6 +23,7 @@ mod peer;
 mod peer_rpc;
 pub mod recovery;
 mod removal;
+mod removed_hosts;
 pub mod repairer;
 pub mod repairs;
 mod state_machine;

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
+};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::OutputCursor;
 use escapement_domain::codec::{self, CodecError, Since};
@@ -68,6 +70,8 @@ pub(crate) enum PeerRequest {
     Version { since: Since<16> },
     /// To the node that ran an attempt: a part of its artifacts.
     Artifacts { range: ArtifactRange, since: Since<19> },
+    /// To the leader: the heartbeats and updates of agents.
+    Agents { batch: AgentBatch, since: Since<20> },
 }
 
 /// A reply from a peer.
@@ -112,6 +116,8 @@ pub(crate) enum Reply {
     Version { version: String, since: Since<16> },
     /// A part of an attempt's artifacts.
     Artifacts { content: Result<Bytes, ArtifactReadError>, since: Since<19> },
+    /// To the heartbeats and updates of agents.
+    Agents { reply: Result<AgentBatchReply, SubmitError>, since: Since<20> },
 }
 
 impl PeerRequest {

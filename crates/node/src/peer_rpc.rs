@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
+};
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{ArtifactStore, Clock, Leader};
 use escapement_actors::projection::Projections;
@@ -51,6 +53,10 @@ impl Leader for LocalLeader {
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>> {
         self.leases.heartbeat(heartbeat)
+    }
+
+    fn sync_agents(&self, batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        self.leases.sync_agents(batch)
     }
 }
 
@@ -100,6 +106,9 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::Submit(submission) => Reply::Answer(lead.submit(*submission).await),
                 PeerRequest::Report(report) => Reply::Answer(lead.report(report).await),
                 PeerRequest::Heartbeat(heartbeat) => Reply::Heartbeat(lead.heartbeat(heartbeat).await),
+                PeerRequest::Agents { batch, since } => {
+                    Reply::Agents { reply: lead.sync_agents(batch).await, since }
+                }
                 PeerRequest::Renew(renewal, evidence) => match find_mismatch(&projections, &evidence) {
                     Some(found) => Reply::Diverged(found),
                     None => Reply::Renewed(lead.renew(renewal).await),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, SubmitError};
 use escapement_domain::activity::ActivityKind;
+use escapement_domain::agent::AgentRequest;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::security::SecurityRequest;
@@ -50,6 +51,14 @@ pub(crate) fn refusal(group: &Group, from: NodeId, request: &PeerRequest) -> Opt
         PeerRequest::Submit(_) | PeerRequest::Report(_) => Reply::Answer(Err(NOT_MEMBER)),
         PeerRequest::Renew(..) => Reply::Renewed(Err(NOT_MEMBER)),
         PeerRequest::Heartbeat(_) => Reply::Heartbeat(Err(NOT_MEMBER)),
+        // A node that was asked to remove itself then removes its host.
+        PeerRequest::Agents { batch, .. }
+            if batch.heartbeats.is_empty()
+                && matches!(batch.requests[..], [AgentRequest::RemoveNode { node }] if node.0 == from) =>
+        {
+            return None;
+        }
+        PeerRequest::Agents { .. } => Reply::Agents { reply: Err(NOT_MEMBER), since: Since },
         _ => return None,
     };
     let members = group.status().members;

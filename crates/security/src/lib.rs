@@ -6,6 +6,7 @@
 //! Does not contain: HTTP, or key sources other than files.
 
 mod address;
+pub mod agent_credentials;
 mod api_key;
 mod cluster_key;
 mod code;

@@ -67,6 +67,28 @@ fn lines_are_read_in_order_from_memory_and_from_storage() {
 }
 
 #[test]
+fn an_upload_continues_after_what_was_written_before_a_restart() {
+    let storage = Arc::new(FakeStorage::default());
+    let execution = ExecutionId::from_parts(1, 1);
+    let start = || {
+        let output = CapturedOutput::open(storage.clone(), storage.files()).expect("intact");
+        let upload = crate::output::UploadedOutput::resume(output.clone(), TenantId(1), execution, 1);
+        (output, upload.expect("readable"))
+    };
+    let (output, mut upload) = start();
+    upload.append(chunk("one"));
+    upload.append(chunk("two"));
+    let write = output.flush().expect("buffered output");
+    storage.write(write().expect("memory")).expect("memory");
+    upload.append(chunk("lost in the crash"));
+    drop((output, upload));
+    let (output, mut upload) = start();
+    assert_eq!(upload.chunks(), 2);
+    upload.append(chunk("three"));
+    assert_eq!(texts(&output, execution, Some(1), 10), ["one", "two", "three"]);
+}
+
+#[test]
 fn excess_output_is_truncated_with_a_notice_and_system_lines_are_kept() {
     let storage = Arc::new(FakeStorage::default());
     let output = CapturedOutput::open(storage.clone(), storage.files()).expect("empty");

@@ -286,9 +286,14 @@ impl Admission {
 
     /// Rejects an invalid token and counts it against the limit of the client's address.
     fn refuse(&self, request: &HttpRequest, error: TokenError) -> Problem {
+        self.refuse_with(request, error.into())
+    }
+
+    /// The same for any kind of credential.
+    pub(crate) fn refuse_with(&self, request: &HttpRequest, problem: Problem) -> Problem {
         self.record(ActivityKind::TokensRefused, None, request);
         match self.invalid_tokens.count(&self.client_address(request)) {
-            Ok(()) => error.into(),
+            Ok(()) => problem,
             Err(wait) => Problem::rate_limited("too many invalid tokens from this address", wait),
         }
     }

@@ -18,6 +18,7 @@ use super::entry::Shared;
 use super::limited_keys;
 use super::revocation::Credential;
 use crate::access::Access;
+use crate::api::agent_protocol;
 use crate::dashboard;
 use crate::problem::Problem;
 use crate::router::{Resource, Route};
@@ -95,6 +96,7 @@ async fn authenticate(
     }
     match access {
         Access::Public | Access::PublicPage => Ok(None),
+        Access::AgentKey => Ok(agent_protocol::authenticate(request, shared).await.map(|()| None)?),
         Access::TokenOrLeaseToken(..) if !request.headers().contains_key(AUTHORIZATION) => Ok(None),
         Access::Token(..) | Access::TokenOrLeaseToken(..) => Ok(Some(bearer(request, shared).await?)),
         Access::OptionalSession | Access::Session(_) => session(access, request, shared).await,
@@ -142,7 +144,7 @@ async fn authorize(
     shared: &Shared,
 ) -> Result<(), Problem> {
     match (route.entry.access, principal) {
-        (Access::Public | Access::PublicPage | Access::OptionalSession, _)
+        (Access::Public | Access::PublicPage | Access::OptionalSession | Access::AgentKey, _)
         | (Access::TokenOrLeaseToken(..), None) => Ok(()),
         (Access::Token(..) | Access::Session(_), None) => Err(TokenError::Missing.into()),
         (Access::Session(requirement), Some(principal)) => {

@@ -21,6 +21,7 @@ use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Span
 
 use super::authentication::Admission;
 use super::forwarding::{self, Forwarder};
+use crate::api::agent_protocol::SYNC_PATH;
 use crate::dashboard::OpenPages;
 use crate::problem::Problem;
 use crate::router;
@@ -89,7 +90,7 @@ pub(crate) async fn handle_request(
     let traced = RequestSpan::begin(
         &shared.spans,
         traceparent,
-        !request.method().is_safe(),
+        !request.method().is_safe() && !request.path().ends_with(SYNC_PATH),
         (shared.service.entropy(), shared.service.now()),
     );
     let method = router::method_label(request.method());
@@ -126,7 +127,9 @@ pub(crate) async fn handle_request(
 fn log_request(response: &ServiceResponse<BoxBody>, correlation: &CorrelationId, admission: &Admission) {
     let request = response.request();
     let status = response.status();
-    let is_refused = status.is_client_error() || status.is_server_error();
+    // Without a leader, every agent gets this response again and again.
+    let is_routine = status == StatusCode::SERVICE_UNAVAILABLE && request.path() == SYNC_PATH;
+    let is_refused = (status.is_client_error() || status.is_server_error()) && !is_routine;
     if !is_refused && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }

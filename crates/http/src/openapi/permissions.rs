@@ -13,6 +13,8 @@ pub(super) fn describe(operation: &mut Operation, access: Access) {
             operation.security = Some(vec![SecurityRequirement::default()]);
             return;
         }
+        // An agent key is a bearer token too, and has no permissions.
+        Access::AgentKey => return,
         Access::Token(requirement, _)
         | Access::TokenOrLeaseToken(requirement, _)
         | Access::Session(requirement) => requirement,

@@ -86,6 +86,10 @@ impl Route {
         if self.reads == Reads::Nothing {
             return Decision::Admitted;
         }
+        // None of the holders is an agent.
+        if self.reads == Reads::AgentKey {
+            return Decision::Unauthenticated;
+        }
         let bounds_reach = holder.label.is_some() || holder.queue.is_some();
         let is_limited = bounds_reach || holder.is_limited_to_calls;
         let is_read = sent_as == self.reads && !(sent_as == Reads::Cookie && is_limited);
@@ -120,6 +124,7 @@ impl Route {
         match (decision, self.reads) {
             (Decision::Unauthenticated, Reads::Cookie) => leads_to_sign_in,
             (Decision::Unauthenticated, _) => status == 401,
+            (Decision::Admitted, Reads::AgentKey) => false,
             (Decision::Forbidden, _) => status == 403,
             (Decision::Hidden, _) => status == 404,
             // The fixture's execution has no artifact and is no approval.
@@ -267,7 +272,7 @@ impl Matrix {
         if let Some(token) = &sent.0.token {
             request = request.insert_header(match sent.1 {
                 Reads::Cookie => ("Cookie", format!("escapement={token}")),
-                Reads::Bearer | Reads::Nothing => ("Authorization", format!("Bearer {token}")),
+                Reads::Bearer | Reads::Nothing | Reads::AgentKey => ("Authorization", format!("Bearer {token}")),
             });
         }
         call_service(app, request.to_request()).await

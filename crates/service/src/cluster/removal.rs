@@ -51,7 +51,9 @@ impl ClusterService<'_> {
         {
             tracing::warn!(%node, %error, "the node was not removed and stays drained: run `escapement cluster undrain {node}`");
         }
-        Ok(removed?)
+        removed?;
+        self.agent_service().remove_host_of(node).await;
+        Ok(())
     }
 
     async fn set_drained(self, caller: &Caller, node: NodeId, drained: bool) -> Result<(), ServiceError> {

@@ -37,24 +37,50 @@ struct StepOfRun {
     step: u16,
 }
 
+/// The inputs of recent steps, newest first.
+#[derive(Default)]
+pub(crate) struct InputCache(Mutex<VecDeque<(StepOfRun, Arc<[ArtifactView]>)>>);
+
+/// Finds the inputs of steps.
+pub(crate) struct InputFinder<'a> {
+    pub(crate) service: &'a Service,
+    pub(crate) cache: &'a InputCache,
+}
+
 struct NodeExchange {
     service: Service,
     store: Arc<dyn ArtifactStore>,
-    /// Newest first.
-    cache: Mutex<VecDeque<(StepOfRun, Arc<[ArtifactView]>)>>,
+    cache: InputCache,
 }
 
 /// Creates the exchange of a node that stores its artifacts in `store`.
 #[must_use]
 pub fn artifact_exchange(service: Service, store: Arc<dyn ArtifactStore>) -> Arc<dyn ArtifactExchange> {
-    Arc::new(NodeExchange { service, store, cache: Mutex::default() })
+    Arc::new(NodeExchange { service, store, cache: InputCache::default() })
 }
 
 fn keeps_files(action: &Action) -> bool {
     matches!(action, Action::Process(process) if !process.artifacts.is_empty() || process.junit.is_some())
 }
 
-impl NodeExchange {
+impl InputFinder<'_> {
+    /// The artifacts of the steps that precede an open execution's step.
+    pub(crate) async fn inputs(&self, execution: ExecutionId) -> Result<Vec<InputArtifact>, ServiceError> {
+        let Some((step, sources)) = self.sources(execution).filter(|(_, sources)| !sources.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let views = self.views(step, &sources).await?;
+        let executions = self.service.execution_service();
+        let is_optional = self.runs_after_failures(execution);
+        let input = |view: &ArtifactView| InputArtifact {
+            path: view.path_in_run(),
+            executable: view.artifact.executable,
+            is_optional,
+            content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
+        };
+        Ok(views.iter().map(input).collect())
+    }
+
     /// An open step, and the positions of its ancestors that keep files.
     fn sources(&self, execution: ExecutionId) -> Option<(StepOfRun, BTreeSet<usize>)> {
         self.service.deps.machine.read(|replica| {
@@ -88,7 +114,7 @@ impl NodeExchange {
             tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
         }
         deps.read_models.wait_folded(granted).await?;
-        if let Some((_, views)) = self.cache.lock().iter().find(|(cached, _)| *cached == step) {
+        if let Some((_, views)) = self.cache.0.lock().iter().find(|(cached, _)| *cached == step) {
             return Ok(views.clone());
         }
         let rows = self.service.workflow_service().step_rows(step.tenant, step.run)?;
@@ -98,7 +124,7 @@ impl NodeExchange {
             .filter_map(|row| Some(ArtifactView::of_attempt(row, row.attempts.last()?)))
             .flatten()
             .collect();
-        let mut cache = self.cache.lock();
+        let mut cache = self.cache.0.lock();
         cache.push_front((step, views.clone()));
         cache.truncate(CACHED_STEPS);
         Ok(views)
@@ -108,23 +134,9 @@ impl NodeExchange {
 impl ArtifactExchange for NodeExchange {
     fn inputs<'a>(&'a self, order: &'a AttemptOrder) -> BoxFuture<'a, Result<Vec<InputArtifact>, String>> {
         Box::pin(async move {
-            let Some((step, sources)) =
-                self.sources(order.execution).filter(|(_, sources)| !sources.is_empty())
-            else {
-                return Ok(Vec::new());
-            };
-            let views = self.views(step, &sources).await;
-            let views =
-                views.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))?;
-            let executions = self.service.execution_service();
-            let is_optional = self.runs_after_failures(order.execution);
-            let input = |view: &ArtifactView| InputArtifact {
-                path: view.path_in_run(),
-                executable: view.artifact.executable,
-                is_optional,
-                content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
-            };
-            Ok(views.iter().map(input).collect())
+            let finder = InputFinder { service: &self.service, cache: &self.cache };
+            let inputs = finder.inputs(order.execution).await;
+            inputs.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))
         })
     }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::intent::{
+    AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
+};
 use escapement_actors::ports::{Clock, Leader};
 use escapement_domain::command::Report;
 use escapement_domain::response::CommandResponse;
@@ -68,6 +70,10 @@ impl Leader for TracedLeader {
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>> {
         self.leader.heartbeat(heartbeat)
+    }
+
+    fn sync_agents(&self, batch: AgentBatch) -> BoxFuture<'static, Result<AgentBatchReply, SubmitError>> {
+        self.leader.sync_agents(batch)
     }
 }
 

@@ -1,0 +1,98 @@
+//! The output of attempts on agents, whose upload may continue after this node has restarted.
+
+use std::io;
+use std::sync::Arc;
+
+use escapement_domain::identifier::{ExecutionId, TenantId};
+
+use super::{
+    CapturedOutput, LINE_OVERHEAD_BYTES, LineStream, OUTPUT_BYTES_MAX, OVERRUN_NOTICE, SYSTEM_BYTES_MAX,
+    Sink, SinkState, TRUNCATED_NOTICE, WAITING_BYTES_MAX,
+};
+use crate::ports::{OutputChunk, OutputSink as _};
+
+/// More chunks than fit into the limits of one attempt, even if all are empty.
+const CHUNKS_MAX: u64 = ((OUTPUT_BYTES_MAX + SYSTEM_BYTES_MAX) / LINE_OVERHEAD_BYTES + 2) as u64;
+
+/// Appends to the output of one attempt, and counts its chunks.
+pub struct UploadedOutput {
+    sink: Sink,
+    chunks: u64,
+}
+
+impl std::fmt::Debug for UploadedOutput {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("UploadedOutput").field("chunks", &self.chunks).finish_non_exhaustive()
+    }
+}
+
+impl UploadedOutput {
+    /// Continues after whatever this node has of the attempt. Each chunk is stored as one line, and a crash loses
+    /// only the last lines, so their number is the position.
+    ///
+    /// # Errors
+    /// Any storage or disk error.
+    pub fn resume(
+        output: Arc<CapturedOutput>,
+        tenant: TenantId,
+        execution: ExecutionId,
+        attempt: u32,
+    ) -> io::Result<Self> {
+        let (mut state, mut chunks) = (SinkState::default(), 0);
+        let mut place = (execution, attempt, 0);
+        while let Some((key, pack)) = output.pack_from(place, attempt)? {
+            for line in pack.iter() {
+                let is_system = line.stream == LineStream::System;
+                if is_system && [TRUNCATED_NOTICE, OVERRUN_NOTICE].contains(&line.text.as_str()) {
+                    state.cut = true;
+                    continue;
+                }
+                let bytes = if is_system { &mut state.system_bytes } else { &mut state.bytes };
+                *bytes += line.text.len() + LINE_OVERHEAD_BYTES;
+                chunks += 1;
+            }
+            state.open_pack = Some(key.2);
+            place.2 = key.2.saturating_add(1);
+        }
+        Ok(Self { sink: Sink { output, tenant, execution, attempt, state: state.into() }, chunks })
+    }
+
+    /// The number of chunks that were accepted.
+    #[must_use]
+    pub fn chunks(&self) -> u64 {
+        self.chunks
+    }
+
+    /// Whether the backlog of unwritten output leaves room for an upload. An agent can send it again later, so its
+    /// output need not be cut off.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.sink.output.waiting.lock().bytes < WAITING_BYTES_MAX / 2
+    }
+
+    /// Resolves once every accepted chunk is written to disk, so that the agent can delete its copy.
+    pub async fn written(&self) {
+        let Sink { output, execution, attempt, .. } = &self.sink;
+        let keys = (*execution, *attempt, 0)..=(*execution, *attempt, u32::MAX);
+        let is_buffered = || {
+            let buffer = output.waiting.lock();
+            buffer.packs.range(keys.clone()).chain(buffer.writing.range(keys.clone())).next().is_some()
+        };
+        loop {
+            let flushed = output.written.notified();
+            if !is_buffered() {
+                return;
+            }
+            output.wake.notify_one();
+            flushed.await;
+        }
+    }
+
+    /// Accepts the next chunk. Beyond the limits of an attempt, it is counted but not stored.
+    pub fn append(&mut self, chunk: OutputChunk) {
+        if self.chunks < CHUNKS_MAX {
+            self.sink.write(chunk);
+        }
+        self.chunks += 1;
+    }
+}

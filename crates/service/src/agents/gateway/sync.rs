@@ -1,0 +1,305 @@
+//! Serves an agent's request: stores its uploads, passes its heartbeat on, waits for news, and responds.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use escapement_actors::output::UploadedOutput;
+use escapement_actors::ports::ArtifactKey;
+use escapement_domain::agent::protocol::{
+    Assignment, AttemptId, AttemptReport, MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
+};
+use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
+use escapement_domain::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::execution::failure::Failure;
+use escapement_domain::identifier::NodeId;
+use escapement_domain::replica::Replica;
+
+use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
+use super::checks::{ResultBounds, check_report, check_uploads, checked_end};
+use super::identity::AuthenticatedAgent;
+use super::unknown_agent;
+use super::uploads::ArtifactTarget;
+use crate::ServiceError;
+use crate::agents::AgentService;
+
+/// More than the bytes of an encoded assignment without its order.
+const ASSIGNMENT_BYTES: usize = 80;
+/// How long a request is delayed if the node cannot accept its output yet, so that the agent does not spin.
+const BACKLOG_DELAY: Duration = Duration::from_millis(200);
+/// How long the end of an attempt waits for its output to reach the disk.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The attempts that a request lists, and whether the agent knows that each must stop.
+type Listed = BTreeMap<AttemptId, bool>;
+
+/// What the state says about an attempt that an agent reports on.
+struct ReportedAttempt {
+    key: ArtifactKey,
+    number: u32,
+    stored_on: Option<NodeId>,
+    bounds: ResultBounds,
+}
+
+impl AgentService<'_> {
+    /// Serves one request of an agent that the caller has authenticated.
+    ///
+    /// # Errors
+    /// An error for which [`is_unknown_agent`](super::is_unknown_agent) holds is final. After any other, the agent
+    /// should try again, on another node if it can.
+    pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
+        let find = |replica: &Replica| {
+            let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
+            Some(AuthenticatedAgent { id: agent.clone(), key: known.key })
+        };
+        let agent = self.find_agent(find).await?;
+        self.sync_as(&agent, request).await
+    }
+
+    /// As [`AgentService::sync`], for the holder of a key.
+    ///
+    /// # Errors
+    /// As [`AgentService::sync`].
+    pub async fn sync_as(
+        self,
+        agent: &AuthenticatedAgent,
+        request: SyncRequest,
+    ) -> Result<SyncResponse, ServiceError> {
+        let node = self.gateway.dependencies()?.node;
+        let SyncRequest { report, attempts, wait } = request;
+        let deadline = self.clock().monotonic() + Duration::from(wait.min(WAIT_MAX));
+        check_uploads(&attempts)?;
+        let is_changed = self.deps.machine.read(|replica| {
+            let known = replica.agents().get(&agent.id).filter(|_| agent.is_current(replica));
+            known.map(|known| known.report != report).ok_or_else(unknown_agent)
+        })?;
+        if is_changed {
+            check_report(&report)?;
+        }
+        let request = is_changed
+            .then_some(report)
+            .map(|report| AgentRequest::Report { agent: agent.id.clone(), report });
+        let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect();
+        let updates = self.store_all(&agent.id, attempts).await?;
+        let part = BatchPart { heartbeat: Some(agent.id.clone()), request, updates, is_idle: wait.0 > 0 };
+        let reply = self.gateway.batcher.submit(part).await?;
+        self.await_applied(reply.index).await?;
+        let mut attempts = self.await_news(agent, &listed, &reply.given_up, deadline).await?;
+        let failures = self.complete_assignments(&agent.id, &listed, &mut attempts).await;
+        if !failures.is_empty() {
+            let reply =
+                self.gateway.batcher.submit(BatchPart { updates: failures, ..BatchPart::default() }).await?;
+            self.await_applied(reply.index).await?;
+        }
+        Ok(SyncResponse { node, attempts })
+    }
+
+    /// Stores a request's uploads, and returns the updates for the log.
+    async fn store_all(
+        self,
+        agent: &AgentId,
+        attempts: Vec<AttemptReport>,
+    ) -> Result<Vec<AttemptUpdate>, ServiceError> {
+        let (mut updates, mut bytes) = (Vec::new(), 0);
+        let mut is_backlogged = false;
+        for report in attempts {
+            if report.output.is_empty() && report.artifacts.is_empty() && report.end.is_none() {
+                continue;
+            }
+            let Some(attempt) = self.reported_attempt(agent, report.id) else { continue };
+            // The agent repeats the ends that do not fit.
+            if let Some(update) = self.store(agent, &attempt, report, &mut is_backlogged).await?
+                && bytes < UPDATES_BYTES_MAX
+            {
+                bytes += encoded_bytes(&update);
+                updates.push(update);
+            }
+        }
+        if is_backlogged {
+            tokio::time::sleep(BACKLOG_DELAY).await;
+        }
+        Ok(updates)
+    }
+
+    /// Returns `None` unless the agent holds the attempt.
+    fn reported_attempt(self, agent: &AgentId, (execution, token): AttemptId) -> Option<ReportedAttempt> {
+        self.deps.machine.read(|replica| {
+            let held = replica.agents().get(agent)?.held.get(&execution)?;
+            let open = replica.execution(execution)?;
+            let granted_at = open.grant().filter(|grant| grant.token == token)?.since;
+            Some(ReportedAttempt {
+                key: ArtifactKey { tenant: open.tenant, task: open.task, execution, token },
+                number: open.attempts,
+                stored_on: held.stored_on,
+                bounds: ResultBounds {
+                    granted_at,
+                    now: self.now(),
+                    result_bytes_max: replica.result_bytes_max(open),
+                },
+            })
+        })
+    }
+
+    /// Stores one attempt's upload. Its end is returned only once everything before it is stored.
+    async fn store(
+        self,
+        agent: &AgentId,
+        attempt: &ReportedAttempt,
+        report: AttemptReport,
+        is_backlogged: &mut bool,
+    ) -> Result<Option<AttemptUpdate>, ServiceError> {
+        let dependencies = self.gateway.dependencies()?;
+        let (key, node) = (attempt.key, dependencies.node);
+        let Some(upload) = self.gateway.uploads.open(&self.deps.machine, report.id) else { return Ok(None) };
+        let mut upload = upload.lock().await;
+        if upload.output.is_none() && !report.output.is_empty() {
+            let resumed = UploadedOutput::resume(
+                dependencies.output.clone(),
+                key.tenant,
+                key.execution,
+                attempt.number,
+            );
+            let unreadable =
+                |error| ServiceError::internal(format!("cannot read the stored output: {error}"));
+            upload.output = Some(resumed.map_err(unreadable)?);
+        }
+        *is_backlogged |= upload.output.as_ref().is_some_and(|output| !output.has_room());
+        let bytes_max = self.process_rules.get().artifact_bytes;
+        let target = ArtifactTarget { store: dependencies.artifacts.as_deref(), key, bytes_max };
+        upload.append_output(report.from.chunks, report.output);
+        upload.artifacts.append(target, report.from.artifact_bytes, report.artifacts).await;
+        let stored = upload.position();
+        let mut end = report
+            .end
+            .filter(|(_, last)| stored.chunks >= last.chunks && stored.artifact_bytes >= last.artifact_bytes)
+            .map(|(end, last)| checked_end(end, last, attempt.bounds));
+        if let Some(output) = upload.output.as_ref().filter(|_| end.is_some()) {
+            tokio::time::timeout(WRITE_TIMEOUT, output.written()).await.map_err(|_| ServiceError::Busy)?;
+        }
+        let mut has_content = stored != Position::default();
+        if let Some(AgentEnd::Finished(result)) = &mut end
+            && !result.artifacts.is_empty()
+        {
+            has_content = true;
+            if let Err(error) = upload.artifacts.finish(target).await {
+                tracing::warn!(execution = %key.execution, error, "cannot store the artifacts of an agent");
+                result.artifacts.clear();
+                if matches!(result.outcome, AttemptOutcome::Succeeded(_)) {
+                    let error = format!("cannot store the artifacts on node {node}: {error}");
+                    result.outcome = AttemptOutcome::Failed(Failure::new(error));
+                }
+            }
+        }
+        let is_news = end.is_some() || (has_content && attempt.stored_on != Some(node));
+        let (execution, token, stored_on) = (key.execution, key.token, has_content.then_some(node));
+        Ok(is_news.then(|| AttemptUpdate { agent: agent.clone(), execution, token, stored_on, end }))
+    }
+
+    /// Returns the agent's attempts once they differ from what it knows, at the deadline, or when the node stops.
+    async fn await_news(
+        self,
+        agent: &AuthenticatedAgent,
+        listed: &Listed,
+        given_up: &[AttemptId],
+        deadline: Duration,
+    ) -> Result<Vec<Assignment>, ServiceError> {
+        let mut leadership = self.deps.log.leadership();
+        let mut log_ended = pin!(async move { while leadership.changed().await.is_ok() {} });
+        let mut is_due = false;
+        loop {
+            let left = deadline.saturating_sub(self.clock().monotonic());
+            let (attempts, waiter) = self.deps.machine.read(|replica| {
+                if !agent.is_current(replica) {
+                    return Err(unknown_agent());
+                }
+                let attempts = assignments(replica, &agent.id, given_up);
+                let waits = !is_due && !left.is_zero() && !has_news(&attempts, listed);
+                let held = attempts.iter().map(|attempt| attempt.id.0);
+                let waiter = waits.then(|| self.gateway.waiters.register(&agent.id, held));
+                Ok((attempts, waiter))
+            })?;
+            let Some(waiter) = waiter else { return Ok(attempts) };
+            is_due = tokio::select! {
+                biased;
+                () = waiter.woken() => false,
+                () = tokio::time::sleep(left) => true,
+                () = &mut log_ended => true,
+            };
+        }
+    }
+
+    /// Adds the stored positions and as many orders as fit. Attempts whose order cannot be built are removed, and
+    /// their ends are returned.
+    async fn complete_assignments(
+        self,
+        agent: &AgentId,
+        listed: &Listed,
+        attempts: &mut Vec<Assignment>,
+    ) -> Vec<AttemptUpdate> {
+        let mut room = Some(MESSAGE_BYTES_MAX.saturating_sub((attempts.len() + 1) * ASSIGNMENT_BYTES));
+        let (mut failures, mut failure_bytes) = (Vec::new(), 0);
+        for attempt in attempts.iter_mut() {
+            if listed.contains_key(&attempt.id) {
+                if let Some(upload) = self.gateway.uploads.get(attempt.id) {
+                    attempt.stored = upload.lock().await.position();
+                }
+                continue;
+            }
+            let Some(left) = room.filter(|_| failure_bytes < UPDATES_BYTES_MAX) else { continue };
+            match self.order(attempt.id) {
+                Some(Ok(order)) => {
+                    room = left.checked_sub(order.0.len());
+                    attempt.order = room.and(Some(order));
+                }
+                Some(Err(failure)) => {
+                    let update = self.unstarted(agent, attempt, failure);
+                    failure_bytes += encoded_bytes(&update);
+                    failures.push(update);
+                }
+                None => {}
+            }
+        }
+        attempts.retain(|attempt| !failures.iter().any(|update| update.execution == attempt.id.0));
+        failures
+    }
+
+    /// The end of an attempt that never reaches its agent.
+    fn unstarted(self, agent: &AgentId, attempt: &Assignment, failure: Failure) -> AttemptUpdate {
+        let ((execution, token), now) = (attempt.id, self.now());
+        let result = AttemptResult {
+            execution,
+            tenant: agent.0,
+            token,
+            started_at: now,
+            finished_at: now,
+            outcome: AttemptOutcome::Failed(failure),
+            usage: None,
+            artifacts: Vec::new(),
+        };
+        let end = Some(AgentEnd::Finished(Box::new(result)));
+        AttemptUpdate { agent: agent.clone(), execution, token, stored_on: None, end }
+    }
+}
+
+/// The attempts that an agent holds, without positions and orders.
+fn assignments(replica: &Replica, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
+    let all = replica.attempts_of(agent).filter_map(|open| {
+        Some(Assignment {
+            id: (open.id, open.grant()?.token),
+            lost_after: open.rules.contact_timeout(),
+            is_bound: open.rules.is_bound(),
+            is_cancelled: open.cancelling.is_some(),
+            stored: Position::default(),
+            order: None,
+        })
+    });
+    all.filter(|attempt| !given_up.contains(&attempt.id)).collect()
+}
+
+/// Whether there is an order, a cancellation or a revocation that the agent does not know yet. The attempts are
+/// sorted.
+fn has_news(attempts: &[Assignment], listed: &Listed) -> bool {
+    let is_held = |id: &AttemptId| attempts.binary_search_by_key(id, |attempt| attempt.id).is_ok();
+    attempts.iter().any(|it| listed.get(&it.id).is_none_or(|is_stopping| it.is_cancelled && !is_stopping))
+        || listed.iter().any(|(id, is_stopping)| !is_stopping && !is_held(id))
+}

@@ -1,0 +1,87 @@
+//! The requests that a node holds, indexed so that a record wakes only the agent that it concerns.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use escapement_actors::machine::Applied;
+use escapement_domain::agent::{AgentEvent, AgentId, agent_id};
+use escapement_domain::event::Event;
+use escapement_domain::execution::state::Holder;
+use escapement_domain::identifier::ExecutionId;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    /// Grants to an agent, and its revocation.
+    Agent(AgentId),
+    /// Anything about an execution.
+    Execution(ExecutionId),
+}
+
+/// The held requests by topic and serial number.
+#[derive(Default)]
+pub(super) struct Waiters {
+    entries: Mutex<BTreeMap<(Topic, u64), Arc<Notify>>>,
+    serial: AtomicU64,
+}
+
+/// One held request. Dropping it unregisters it.
+pub(super) struct Waiter<'a> {
+    waiters: &'a Waiters,
+    keys: Vec<(Topic, u64)>,
+    notify: Arc<Notify>,
+}
+
+impl Waiters {
+    /// Registers a request. Call it while reading the state, so that no later record is missed.
+    pub(super) fn register(&self, agent: &AgentId, held: impl Iterator<Item = ExecutionId>) -> Waiter<'_> {
+        let serial = self.serial.fetch_add(1, Ordering::Relaxed);
+        let topics = held.map(Topic::Execution).chain([Topic::Agent(agent.clone())]);
+        let keys: Vec<_> = topics.map(|topic| (topic, serial)).collect();
+        let notify = Arc::new(Notify::new());
+        self.entries.lock().extend(keys.iter().map(|key| (key.clone(), notify.clone())));
+        Waiter { waiters: self, keys, notify }
+    }
+
+    /// Wakes the requests that an entry concerns.
+    pub(super) fn wake(&self, applied: &Applied) {
+        let entries = self.entries.lock();
+        if entries.is_empty() {
+            return;
+        }
+        if applied.restored {
+            entries.values().for_each(|notify| notify.notify_one());
+        }
+        for record in applied.records.iter() {
+            let agent = match &record.event {
+                Event::TaskStarted { holder: Holder::Agent { name, .. }, .. }
+                | Event::Agent(AgentEvent::Revoked { name }, _) => Some(agent_id(record.header.tenant, name)),
+                _ => None,
+            };
+            let execution = record.event.execution().map(Topic::Execution);
+            for topic in execution.into_iter().chain(agent.map(Topic::Agent)) {
+                entries
+                    .range((topic.clone(), 0)..=(topic, u64::MAX))
+                    .for_each(|(_, notify)| notify.notify_one());
+            }
+        }
+    }
+}
+
+impl Waiter<'_> {
+    /// Resolves once a record may have brought news.
+    pub(super) async fn woken(&self) {
+        self.notify.notified().await;
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        let mut entries = self.waiters.entries.lock();
+        for key in &self.keys {
+            entries.remove(key);
+        }
+    }
+}
