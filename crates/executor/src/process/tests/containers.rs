@@ -26,11 +26,12 @@ ps) ls "$here/containers" ;;
 esac
 "#;
 /// Podman with all its state next to the script, and with limits that an unprivileged sandbox can grant.
+/// runc, because crun refuses machines with a hybrid cgroup layout.
 const PODMAN: &str = r#"#!/bin/sh
 here=$(dirname "$0")
 export CONTAINERS_CONF="$here/containers.conf"
 exec podman --root "$here/root" --runroot "$here/run" --tmpdir "$here/tmp" --storage-driver vfs \
-    --cgroup-manager cgroupfs --events-backend none "$@"
+    --cgroup-manager cgroupfs --events-backend none --runtime runc "$@"
 "#;
 const PODMAN_CONFIGURATION: &str =
     "[containers]\nnetns = \"none\"\ndefault_ulimits = [\"nofile=1024:1024\", \"nproc=4096:4096\"]\n";
