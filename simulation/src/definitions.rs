@@ -326,6 +326,7 @@ pub fn is_plain(definition: &Definition) -> bool {
     let behaviour = Behaviour::of(&definition.action);
     matches!(definition.trigger, Trigger::Cron { .. } | Trigger::Interval { .. })
         && !matches!(definition.action, Action::Queue { .. } | Action::Workflow { .. })
+        && definition.hosts.is_none()
         && behaviour.fails_per_mille == 0
         && Span(behaviour.takes_ms) < definition.timeout
         && definition.overlap == Overlap::Allow

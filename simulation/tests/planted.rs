@@ -22,6 +22,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let active_ms = Some(match profile {
         Profile::Notifications => 10_000,
         Profile::Workflows => 20_000,
+        Profile::Agents => 30_000,
         _ => 60_000,
     });
     let run_seed = |seed, planted| {

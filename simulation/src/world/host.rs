@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{Executors, Leadership, Observer, UnlimitedDisk};
-use escapement_actors::projection::Projections;
+use escapement_actors::ports::{Executors, Leadership, Observer, Storage, UnlimitedDisk};
+use escapement_actors::projection::{Projections, invalidate_output_index};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{Callbacks, ProcessRules};
@@ -33,6 +33,7 @@ use super::files::FileDisk;
 use super::process::Process;
 use super::storage::ReadModelDisk;
 use crate::definitions::RARE_PROGRAM;
+use crate::profile::Profile;
 
 /// The cluster's name.
 const CLUSTER: &str = "simulated";
@@ -242,6 +243,7 @@ impl Host {
             formation: self.formation.clone(),
             slots: self.slots,
             lacks_program: self.lacks_program,
+            indexes_output: world.settings.profile == Profile::Agents && !self.damaged,
             options: self.options.clone(),
         };
         let process = Process::start(run(start, calls, inside.clone()));
@@ -267,6 +269,9 @@ struct StartInputs {
     formation: Formation,
     slots: u32,
     lacks_program: bool,
+    /// Whether to rebuild the index of output, whose last rows a crash may lose. A real node restores them at its
+    /// start, but only files with a quarantine are checked for that, and the simulated ones have none.
+    indexes_output: bool,
     options: Options,
 }
 
@@ -280,6 +285,11 @@ impl StartInputs {
         let callbacks = Callbacks::new(self.id, &api, self.clock.clone(), entropy.clone());
         let executors = Executors { http: executor.clone(), process: executor.clone(), builtin: executor };
         let messenger = self.world.receivers.called_by(self.id, &self.world.context, self.clock.clone());
+        let storage = self.read_models.open();
+        if self.indexes_output {
+            // This fails only on a full disk, which stops the node at its first write.
+            let _ = storage.write(vec![invalidate_output_index()]);
+        }
         NodeDependencies {
             node: self.id,
             machine: self.machine,
@@ -287,7 +297,7 @@ impl StartInputs {
             disk: self.log.into(),
             transport: Arc::new(transport),
             formation: self.formation,
-            storage: Arc::new(self.read_models.open()),
+            storage: Arc::new(storage),
             files: Arc::new(self.files.open()),
             log_runtime: None,
             surroundings: NodeEnvironment {
