@@ -170,7 +170,9 @@ impl BenchCommand {
             }
             Bench::Failover => Some("`bench failover` only kills nodes that it started: remove --address"),
             Bench::Soak => Some("`bench soak` reads /proc of the nodes that it starts: remove --address"),
-            Bench::Agents => Some("`bench agents` only adds agents to nodes that it started: remove --address"),
+            Bench::Agents => {
+                Some("`bench agents` only adds agents to nodes that it started: remove --address")
+            }
             _ => None,
         };
         if let Some(reason) = own_only.filter(|_| connection.address.is_some()) {

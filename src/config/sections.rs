@@ -256,7 +256,8 @@ fn execution(
     let http = reader.flag("http", true);
     let builtin = reader.flag("builtin", true);
     let programs = programs(&mut reader);
-    let runs_programs = programs.policy != ProcessPolicy::Listed(Vec::new()) || !programs.containers.images.is_empty();
+    let runs_programs =
+        programs.policy != ProcessPolicy::Listed(Vec::new()) || !programs.containers.images.is_empty();
     let slots = reader.number("slots", default_slots(runs_programs), 1..=SLOTS_MAX.into());
     let ranges: Vec<Cidr> = reader.list("egress_allow", "a list of ranges of addresses", |text| text.parse());
     let route = route(&mut reader, directory);

@@ -18,8 +18,8 @@ use super::access::Scope::{
 use super::access::{Access, Requirement, token, token_with_either};
 use super::router::{Address, BODY_BYTES_MAX, Entry};
 use crate::api::access::{api_keys, revoked_tokens, tenants, users};
-use crate::api::agents::{inventory, join_tokens};
 use crate::api::agent_protocol;
+use crate::api::agents::{inventory, join_tokens};
 use crate::api::audit::{self, event_feed, legal_holds};
 use crate::api::cluster::{self, backup, system};
 use crate::api::executions::{self, artifacts, dead_letters};

@@ -2,12 +2,12 @@
 //!
 //! Invariant: telemetry never changes the node's behaviour, and a telemetry failure never fails an operation.
 
+mod agents;
 mod correlation;
 mod damage;
 pub mod keepalive;
 mod logging;
 mod metrics;
-mod agents;
 mod monitors;
 mod notifications;
 mod orderly_stop;

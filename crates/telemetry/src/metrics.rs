@@ -20,8 +20,8 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use super::damage::DamageMetrics;
 use super::agents::AgentMetrics;
+use super::damage::DamageMetrics;
 use super::monitors::MonitorMetrics;
 use super::notifications::NotificationMetrics;
 

@@ -27,7 +27,7 @@ async fn status(api: &Api, method: Method, path: &str, key: &AgentKey) -> u16 {
 
 #[actix_web::test]
 async fn a_join_needs_the_secret_of_its_token_and_can_be_repeated() {
-    let api = Api::start();
+    let api = Api::start_with(None);
     let (token, web) = (single_use_token(&api).await, key("web-1", "one"));
     join(&api, &format!("{token}x"), &web).await.expect(401);
     for _ in 0..2 {
@@ -38,7 +38,7 @@ async fn a_join_needs_the_secret_of_its_token_and_can_be_repeated() {
 
 #[actix_web::test]
 async fn an_agent_key_opens_only_the_agent_routes_and_only_until_it_is_revoked() {
-    let api = Api::start();
+    let api = Api::start_with(None);
     let web = key("web-1", "one");
     join(&api, &single_use_token(&api).await, &web).await.expect(200);
     assert_eq!(status(&api, Method::GET, INPUTS, &web).await, 404);

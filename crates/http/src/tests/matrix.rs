@@ -272,7 +272,9 @@ impl Matrix {
         if let Some(token) = &sent.0.token {
             request = request.insert_header(match sent.1 {
                 Reads::Cookie => ("Cookie", format!("escapement={token}")),
-                Reads::Bearer | Reads::Nothing | Reads::AgentKey => ("Authorization", format!("Bearer {token}")),
+                Reads::Bearer | Reads::Nothing | Reads::AgentKey => {
+                    ("Authorization", format!("Bearer {token}"))
+                }
             });
         }
         call_service(app, request.to_request()).await

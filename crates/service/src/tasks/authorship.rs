@@ -103,7 +103,10 @@ impl TaskService<'_> {
             }
             author = Some(with_permissions(&caller.principal));
         }
-        if action.leaves().any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_) | Action::Container(..))) {
+        if action
+            .leaves()
+            .any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_) | Action::Container(..)))
+        {
             let user = self.secret_service().secret_user(caller, owner);
             errors.extend(self.secret_service().secrets_out_of_scope(
                 caller.tenant(),

@@ -11,7 +11,7 @@ const IMAGE: &str = "localhost/test:1";
 /// Like a real engine's, its containers are outside the client's process group and survive the client. A
 /// container runs the last argument as a script.
 const MOCK_ENGINE: &str = r#"#!/bin/sh
-here=$(dirname "$0")
+here=$(dirname "$(realpath "$0")")
 for last; do case $last in --name=*) name=${last#--name=} ;; esac; done
 case $1 in
 run)
@@ -28,7 +28,7 @@ esac
 /// Podman with all its state next to the script, and with limits that an unprivileged sandbox can grant.
 /// runc, because crun refuses machines with a hybrid cgroup layout.
 const PODMAN: &str = r#"#!/bin/sh
-here=$(dirname "$0")
+here=$(dirname "$(realpath "$0")")
 export CONTAINERS_CONF="$here/containers.conf"
 exec podman --root "$here/root" --runroot "$here/run" --tmpdir "$here/tmp" --storage-driver vfs \
     --cgroup-manager cgroupfs --events-backend none --runtime runc "$@"
@@ -39,7 +39,7 @@ const IMPORT_IMAGE: &str = "mkdir -p image/bin && cp \"$(command -v busybox)\" i
     ln -s busybox image/bin/sh && tar -C image -cf image.tar . && ./podman import image.tar localhost/test:1";
 /// Creates the container instead of running it, which needs no OCI runtime, and saves Podman's view of it.
 const PODMAN_WITHOUT_START: &str = r#"#!/bin/sh
-here=$(dirname "$0")
+here=$(dirname "$(realpath "$0")")
 [ "$1" = run ] || exec "$here/podman" "$@"
 shift
 id=$("$here/podman" create "$@") && "$here/podman" inspect "$id" > "$here/inspected"
