@@ -22,7 +22,10 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let active_ms = Some(match profile {
         Profile::Notifications => 10_000,
         Profile::Workflows => 20_000,
-        Profile::Agents => 30_000,
+        // The other bugs of agents need a long silence under one leader.
+        Profile::Agents if !matches!(plant, Plant::Program(Bug::ReplacedBoundAttempt | Bug::LateKill)) => {
+            10_000
+        }
         _ => 60_000,
     });
     let run_seed = |seed, planted| {
