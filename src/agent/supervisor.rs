@@ -30,7 +30,8 @@ use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{
-    Callbacks, Cidr, EgressRule, ExecutorOptions, ProcessDefaults, executors, keep_files_private,
+    Callbacks, Cidr, EgressRule, ExecutorOptions, ProcessDefaults, ProcessPolicy, executors,
+    keep_files_private,
 };
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use futures::future::BoxFuture;
@@ -231,16 +232,24 @@ fn prepare(
 }
 
 /// Returns whether the action is an HTTP call. The cluster knows what a host offers, but the host decides.
-fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, &'static str> {
+fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, String> {
     match action {
-        Action::Http(_) if !settings.http => Err("this host does not allow HTTP calls (`execution.http`)"),
+        Action::Http(_) if !settings.http => {
+            Err("this host does not allow HTTP calls (`execution.http`)".into())
+        }
         Action::Http(call) if call.completion != Completion::Response => {
-            Err("a call that completes by callback cannot run with `hosts` or `lost_after`")
+            Err("a call that completes by callback cannot run with `hosts` or `lost_after`".into())
         }
         Action::Http(_) => Ok(true),
+        Action::Process(process) if matches!(&settings.programs.policy, ProcessPolicy::Listed(listed) if !listed.contains(&process.program)) => {
+            Err(format!(
+                "this host does not allow {}: list it in `--allow` or `execution.process_allow`",
+                process.program
+            ))
+        }
         Action::Process(_) | Action::Container(..) => Ok(false),
         Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {
-            Err("a host runs only programs, containers and HTTP calls")
+            Err("a host runs only programs, containers and HTTP calls".into())
         }
     }
 }

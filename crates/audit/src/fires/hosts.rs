@@ -139,7 +139,12 @@ impl StepLedger {
     }
 
     fn close(self) -> StepHosts {
-        let not_run = self.unsuccessful.values().filter(|host| !host.has_run).count();
+        // An open attempt may never have reached its host, so it does not count yet.
+        let not_run = self
+            .unsuccessful
+            .values()
+            .filter(|host| !host.has_run || host.outcome == HostOutcome::Pending)
+            .count();
         StepHosts {
             step: self.name,
             total: self.total,

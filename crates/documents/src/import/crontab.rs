@@ -135,8 +135,7 @@ impl<'a> Entry<'a> {
     fn parse(line: &str, has_user: bool, zone: &'a str) -> Result<Self, String> {
         if line.split(BLANKS).next().is_some_and(|word| word.eq_ignore_ascii_case("@reboot")) {
             return Err(
-                "@reboot is not supported, because a task is not tied to one machine: use a systemd service"
-                    .into(),
+                "@reboot is not supported, because no trigger fires at boot: use a systemd service".into()
             );
         }
         let (expression, rest) = split_schedule(line)
