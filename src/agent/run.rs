@@ -118,7 +118,6 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     }
     check_settings(&data, &settings)?;
     settings.programs.containers.sweep();
-    settings.programs.containers.sweep();
     // Before the join, so that a cluster that is down does not fail the unit.
     service_manager::notify_ready();
     if let Some(token) = token {

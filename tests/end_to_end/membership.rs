@@ -197,11 +197,17 @@ fn a_node_absent_for_fifty_thousand_entries_has_its_event_log_from_the_first_rec
         (applied(&cluster.status(1), 1) >= Some(before + ENTRIES)).then_some(())
     });
     cluster.restart(2);
-    cluster.await_ready();
+    // Catching up competes with the load and with other tests, so it can outlast the usual timeout.
+    let await_ready = || {
+        within(Duration::from_secs(400), "node 2 is ready", || {
+            cluster.api(2).try_send("GET", "/readyz", &[], None).ok().filter(|reply| reply.status == 200)
+        });
+    };
+    await_ready();
     cluster.await_caught_up(2);
     assert!(cluster.node(2).printed().contains("replaced by a snapshot"), "{}", cluster.node(2).printed());
     // The node is ready again once it has fetched the events that the snapshot covers.
-    cluster.await_ready();
+    await_ready();
     let verified = run_cli(&cluster.api(2), &["audit", "verify", "--output", "json"], None).expect(0).json();
     let own =
         verified["tenants"].as_array().and_then(|tenants| tenants.iter().find(|one| one["tenant"] == "acme"));

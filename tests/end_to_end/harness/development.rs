@@ -71,6 +71,8 @@ impl Development {
     /// Restarts the node on the same data with a customized command.
     #[track_caller]
     pub(crate) fn restart_as(&mut self, customize: impl FnOnce(Command) -> Command) {
+        // A node that still runs would hold the lock on the data directory.
+        self.node.kill();
         self.node = launch(self.address, &self.directory, customize);
         self.node.await_ready();
     }
