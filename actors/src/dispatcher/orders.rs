@@ -85,7 +85,7 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
     }
 }
 
-/// Builds the order of an execution's attempt, whoever holds it.
+/// Builds the order of an execution's attempt, for a node or an agent.
 ///
 /// # Errors
 /// The failure of an attempt whose action cannot be read or prepared.
