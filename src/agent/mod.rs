@@ -8,6 +8,7 @@ mod downloads;
 mod inputs;
 mod joining;
 mod journal;
+mod ledger;
 mod options;
 mod process_identity;
 mod run;
@@ -18,6 +19,7 @@ mod supervisors;
 
 pub(crate) use inputs::InputSource;
 pub(crate) use journal::{TRAVERSABLE, create_directory};
+pub(crate) use ledger::DiskLedger;
 pub(crate) use options::RunOptions;
 pub(crate) use run::run;
 pub(crate) use settings::HostSettings;

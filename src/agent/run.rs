@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::agent::{AgentDependencies, Supervisors as _};
+use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors as _};
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{HttpCluster, Nodes};
 use super::joining::{KEY_FILE, join, load_key};
 use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
+use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
 use super::settings::HostSettings;
 use super::supervisors::DiskSupervisors;
@@ -130,16 +131,25 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     let (_, report) = watch::channel(settings.report());
     let supervisors = DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
         .map_err(|error| Failure::file("open the journal in", &data, &error))?;
+    let ledger =
+        DiskLedger::open(&data).map_err(|error| Failure::file("open the ledger in", &data, &error))?;
+    let ledger = Arc::new(ledger);
     let name = cluster.key.name.clone();
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
     let dependencies = AgentDependencies {
         cluster: Arc::new(cluster),
         supervisors: Arc::new(supervisors.clone()),
+        ledger: ledger.clone(),
+        clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         report,
     };
     let Err(reason) = escapement_actors::agent::run(dependencies, stop).await else { return Ok(()) };
     kill_attempts(&supervisors).await;
+    // The cluster has written its loans off, so a later start must not run them.
+    for (task, _) in ledger.load() {
+        ledger.remove(task).map_err(|error| Failure::file("remove the loans in", &data, &error))?;
+    }
     Err(Failure::stopped(format!(
         "the cluster rejects the agent `{name}`, which may have been revoked: {reason}"
     ))

@@ -14,7 +14,7 @@ use escapement_domain::agent::{AgentEnd, AgentReport, Labels};
 use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, AttemptResult, Programs, WorkerCapabilities};
 use escapement_domain::identifier::TenantId;
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use futures::future::try_join_all;
 use reqwest::StatusCode;
@@ -152,7 +152,13 @@ impl Fleet {
              content-type: application/octet-stream\r\n",
             key.expose()
         );
-        let mut request = SyncRequest { report: agent_report(), attempts: Vec::new(), wait: Span::ZERO };
+        let mut request = SyncRequest {
+            report: agent_report(),
+            attempts: Vec::new(),
+            wait: Span::ZERO,
+            loans: Vec::new(),
+            sent_at: Timestamp(0),
+        };
         self.sync(&mut connection, &head, &request).await?;
         drop(permit);
         self.connected.update(|count| count + 1);

@@ -14,7 +14,7 @@ use escapement_actors::machine::Machine;
 use escapement_domain::agent::{AgentId, FORMAT, Labels, node_host};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_node::assembly::Node;
-use escapement_node::clock::SystemEntropy;
+use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_service::Service;
 use escapement_service::agents::LocalCluster;
 use escapement_service::agents::gateway::AuthenticatedAgent;
@@ -22,7 +22,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::{DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory};
+use crate::agent::{DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory};
 use crate::config::{Config, NodeConfig};
 
 /// The shortest time between two checks whether the host is needed.
@@ -149,6 +149,8 @@ impl Host {
         let dependencies = AgentDependencies {
             cluster: Arc::new(LocalCluster::new(self.service.clone(), self.id())),
             supervisors: Arc::new(supervisors),
+            ledger: Arc::new(DiskLedger::open(&self.directory)?),
+            clock: Arc::new(SystemClock),
             entropy: Arc::new(SystemEntropy),
             report,
         };

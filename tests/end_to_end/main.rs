@@ -68,6 +68,7 @@ mod monitors;
 mod narrowing;
 mod notification_channels;
 mod notifications;
+mod offline;
 mod overdue;
 mod overlap;
 mod owner_rights;

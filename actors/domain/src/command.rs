@@ -495,6 +495,11 @@ pub enum SkippedRangeCause {
         /// Its index among the task's calendars.
         calendar: u8,
     },
+    /// They are lent to the task's host.
+    Lent {
+        /// The format version that added this variant.
+        since: Since<20>,
+    },
 }
 
 /// A worker's capabilities.

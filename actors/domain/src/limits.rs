@@ -190,6 +190,10 @@ pub const AGENT_NAME_BYTES_MAX: usize = 64;
 pub const JOIN_TOKENS_MAX: usize = 1_000;
 /// Agents or attempts whose condition one command changes.
 pub const AGENT_CHANGES_PER_COMMAND_MAX: usize = 1_024;
+/// Occurrences of one task that are lent and have no outcome.
+pub const LENT_OCCURRENCES_MAX: usize = 4_096;
+/// Outcomes of lent occurrences in one request of an agent.
+pub const LENT_OUTCOMES_PER_REQUEST_MAX: usize = 32;
 /// Bytes of the names of one run's hosts. They must fit into the command that retries the run.
 pub const HOST_NAMES_BYTES_MAX: usize = 192 * 1024;
 /// Parameters of one task.

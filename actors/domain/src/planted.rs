@@ -75,6 +75,12 @@ pub enum Bug {
     LateKill,
     /// An agent skips a chunk of output when it continues an upload.
     SkippedChunk,
+    /// The cluster fires an occurrence that it has lent.
+    FiredLentOccurrence,
+    /// An agent starts a lent occurrence without writing that to its ledger.
+    UnjournaledLentStart,
+    /// The occurrences that passed while a loan was being returned never fire.
+    DroppedReturnedOccurrence,
 }
 
 #[cfg(feature = "planted")]

@@ -4,8 +4,9 @@
 //! no longer lists it. A deadline counts from when an acknowledged heartbeat was sent, so it passes here before it
 //! passes on the leader. Attempts of one execution never run on a host at the same time.
 //!
-//! Does not contain: HTTP, processes or files, which are behind [`Cluster`] and [`Supervisors`].
+//! Does not contain: HTTP, processes or files, which are behind [`Cluster`], [`Supervisors`] and [`Ledger`].
 
+mod loans;
 mod ports;
 mod session;
 
@@ -16,9 +17,10 @@ use escapement_domain::agent::AgentReport;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use self::ports::{Cluster, LocalAttempt, Supervisors, SyncError};
+use self::loans::Loans;
+pub use self::ports::{Cluster, Ledger, LocalAttempt, Supervisors, SyncError};
 use self::session::Session;
-use crate::ports::Entropy;
+use crate::ports::{Clock, Entropy};
 
 /// The delay after the first failed request. It doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
@@ -35,6 +37,10 @@ pub struct AgentDependencies {
     pub cluster: Arc<dyn Cluster>,
     /// The host's attempts.
     pub supervisors: Arc<dyn Supervisors>,
+    /// The host's loans.
+    pub ledger: Arc<dyn Ledger>,
+    /// The clock by which lent occurrences are due.
+    pub clock: Arc<dyn Clock>,
     /// Spreads the retries of many agents.
     pub entropy: Arc<dyn Entropy>,
     /// What the agent reports about itself. A change is sent with the next heartbeat.
@@ -52,8 +58,16 @@ impl std::fmt::Debug for AgentDependencies {
 /// # Errors
 /// The cluster's reason for rejecting the agent's key.
 pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Result<(), String> {
-    let mut session = Session::new(dependencies.supervisors.clone());
-    if let Some(rejected) = stop.run_until_cancelled(serve(&dependencies, &mut session)).await {
+    let loans = Arc::new(Loans::load(&dependencies));
+    let mut session = Session::new(dependencies.supervisors.clone(), loans.clone());
+    let work = async {
+        tokio::select! {
+            biased;
+            rejected = serve(&dependencies, &mut session, &loans) => rejected,
+            never = loans.run() => never,
+        }
+    };
+    if let Some(rejected) = stop.run_until_cancelled(work).await {
         return Err(rejected);
     }
     // Without slots, the agent gets no work that another host could start at once.
@@ -68,7 +82,7 @@ pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Re
 }
 
 /// Returns only if the cluster rejects the agent.
-async fn serve(dependencies: &AgentDependencies, session: &mut Session) -> String {
+async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &Loans) -> String {
     let supervisors = &dependencies.supervisors;
     let mut delay = None;
     loop {
@@ -79,8 +93,9 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session) -> Strin
         let response = tokio::select! {
             biased;
             response = tokio::time::timeout(timeout, dependencies.cluster.sync(request)) => response,
-            () = news(session, supervisors), if is_held => continue,
+            () = news(session, supervisors, loans), if is_held => continue,
         };
+        loans.exchanged.notify_one();
         let error = match response {
             Ok(Ok(response)) => {
                 if delay.take().is_some() {
@@ -108,9 +123,13 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session) -> Strin
 }
 
 /// Resolves when there is something to report: an end at once, and output after a short delay.
-async fn news(session: &Session, supervisors: &Arc<dyn Supervisors>) {
+async fn news(session: &Session, supervisors: &Arc<dyn Supervisors>, loans: &Loans) {
     while !session.has_news() {
-        supervisors.changed().await;
+        tokio::select! {
+            biased;
+            () = supervisors.changed() => {}
+            () = loans.decided.notified() => {}
+        }
     }
     let ended = async {
         while !session.has_ended_attempt() {

@@ -1,4 +1,4 @@
-//! The two sides of an agent: the cluster, and the supervisors of its attempts.
+//! The sides of an agent: the cluster, the supervisors of its attempts, and the ledger of its loans.
 
 use std::io;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
 };
+use escapement_domain::identifier::TaskId;
 use futures::future::BoxFuture;
 
 /// The cluster, through whichever node responds.
@@ -69,4 +70,20 @@ pub struct LocalAttempt {
     pub spooled: Position,
     /// How it ended. It is set only when nothing of the attempt runs any more.
     pub end: Option<AgentEnd>,
+}
+
+/// The host's durable record of its loans: one opaque entry for each task.
+pub trait Ledger: Send + Sync + 'static {
+    /// Reads every entry. One that is damaged is listed with its error.
+    fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)>;
+    /// Replaces an entry atomically and durably.
+    ///
+    /// # Errors
+    /// The entry may be the old or the new one.
+    fn store(&self, task: TaskId, entry: &[u8]) -> io::Result<()>;
+    /// Removes an entry durably.
+    ///
+    /// # Errors
+    /// The entry may still exist.
+    fn remove(&self, task: TaskId) -> io::Result<()>;
 }

@@ -9,10 +9,12 @@ use escapement_domain::agent::protocol::{
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::identifier::TenantId;
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::timestamp::{Span, Timestamp};
 
+use super::loans::Loans;
 use super::ports::{LocalAttempt, Supervisors};
 
 /// How much longer than its `wait` a response may take.
@@ -27,15 +29,17 @@ const ENDS_PER_REQUEST_MAX: usize = 8;
 struct Known {
     stored: Position,
     lost_after: Span,
+    exclusive_task: Option<TaskId>,
 }
 
 /// An agent's memory between requests. Losing it costs one request.
 pub(super) struct Session {
     supervisors: Arc<dyn Supervisors>,
+    loans: Arc<Loans>,
     known: BTreeMap<AttemptId, Known>,
     stopping: BTreeSet<AttemptId>,
-    /// Attempts that were cancelled before they started. They are never journaled.
-    declined: BTreeSet<AttemptId>,
+    /// The ends of attempts that are not in the journal and never will be.
+    declined: BTreeMap<AttemptId, AgentEnd>,
     /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
     unreadable: BTreeMap<AttemptId, Position>,
     /// Whether the next request must be answered at once.
@@ -43,9 +47,9 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(supervisors: Arc<dyn Supervisors>) -> Self {
+    pub(super) fn new(supervisors: Arc<dyn Supervisors>, loans: Arc<Loans>) -> Self {
         let (known, stopping, declined, unreadable) = Default::default();
-        Self { supervisors, known, stopping, declined, unreadable, is_urgent: true }
+        Self { supervisors, loans, known, stopping, declined, unreadable, is_urgent: true }
     }
 
     pub(super) fn lost_contact(&mut self) {
@@ -70,7 +74,8 @@ impl Session {
     }
 
     pub(super) fn has_news(&self) -> bool {
-        self.supervisors.attempts().iter().any(|local| local.end.is_some() || self.has_upload(local))
+        self.loans.has_news()
+            || self.supervisors.attempts().iter().any(|local| local.end.is_some() || self.has_upload(local))
     }
 
     fn has_upload(&self, local: &LocalAttempt) -> bool {
@@ -82,10 +87,15 @@ impl Session {
 
     pub(super) fn request(&mut self, report: AgentReport) -> SyncRequest {
         let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
-        let mut is_urgent = self.is_urgent || !self.declined.is_empty();
-        let mut attempts: Vec<AttemptReport> = self.declined.iter().map(|id| not_started(*id)).collect();
-        for local in self.supervisors.attempts() {
+        let mut is_urgent = self.is_urgent || !self.declined.is_empty() || self.loans.has_news();
+        let mut attempts: Vec<AttemptReport> = self.declined.iter().map(declined).collect();
+        // Each reported start opens an execution, so a long backlog is reported no faster than it ends.
+        let mut outcomes_max = LENT_OUTCOMES_PER_REQUEST_MAX;
+        let unreported = self.loans.unreported_starts();
+        for mut local in self.supervisors.attempts() {
             let id = local.id;
+            local.end.take_if(|_| unreported.contains(&id));
+            outcomes_max = outcomes_max.saturating_sub(usize::from(local.end.is_some()));
             let from = self.known.get(&id).map(|known| known.stored).unwrap_or_default();
             is_urgent |= local.end.is_some() || self.has_upload(&local);
             let (mut output, mut artifacts) = (Vec::new(), Vec::new());
@@ -116,19 +126,32 @@ impl Session {
             attempts.push(AttemptReport { id, is_stopping, from, output, artifacts, end });
         }
         let interval = u64::try_from(self.heartbeat_interval().as_millis()).unwrap_or(u64::MAX);
-        SyncRequest { report, attempts, wait: if is_urgent { Span::ZERO } else { Span(interval) } }
+        let wait = if is_urgent { Span::ZERO } else { Span(interval) };
+        SyncRequest {
+            report,
+            attempts,
+            wait,
+            loans: self.loans.reports(outcomes_max),
+            sent_at: self.loans.now(),
+        }
     }
 
     /// Applies the response to a request that was sent at `sent`. Returns `false` if an attempt could not be started
     /// yet, so that the node would respond again at once.
     pub(super) fn apply(&mut self, response: SyncResponse, sent: Duration) -> bool {
         self.is_urgent = false;
-        let known = |it: &Assignment| (it.id, Known { stored: it.stored, lost_after: it.lost_after });
+        let stored = self.loans.apply(response.loans, &response.attempts);
+        let mut is_complete =
+            stored.inspect_err(|error| tracing::error!(%error, "cannot write to the ledger")).is_ok();
+        let unreported = self.loans.unreported_starts();
+        let known = |it: &Assignment| {
+            (it.id, Known { stored: it.stored, lost_after: it.lost_after, exclusive_task: it.exclusive_task })
+        };
         self.known = response.attempts.iter().map(known).collect();
         self.declined.clear();
         let mut journal = BTreeSet::new();
         for local in self.supervisors.attempts() {
-            let is_held = self.known.contains_key(&local.id);
+            let is_held = self.known.contains_key(&local.id) || unreported.contains(&local.id);
             if !is_held && local.end.is_some() {
                 self.supervisors.forget(local.id);
                 continue;
@@ -141,25 +164,37 @@ impl Session {
         }
         self.stopping.retain(|id| journal.contains(id));
         self.unreadable.retain(|id, _| journal.contains(id));
-        let mut is_complete = true;
         for assignment in response.attempts {
             is_complete &= self.follow(assignment, sent, &journal);
         }
         is_complete
     }
 
+    /// Whether an attempt of a task runs on this host.
+    fn runs_task(&self, task: TaskId) -> bool {
+        let is_of_task = |id: AttemptId| {
+            self.loans.is_of_task(task, id)
+                || self.known.get(&id).is_some_and(|it| it.exclusive_task == Some(task))
+        };
+        self.supervisors.attempts().iter().any(|local| local.end.is_none() && is_of_task(local.id))
+    }
+
     fn follow(&mut self, assignment: Assignment, sent: Duration, journal: &BTreeSet<AttemptId>) -> bool {
-        let Assignment { id, is_bound, is_cancelled, order, .. } = assignment;
+        let Assignment { id, is_bound, is_cancelled, is_lent, exclusive_task, order, .. } = assignment;
         let lost_after = Duration::from(assignment.lost_after);
         let deadline = sent + lost_after * if planted::has(Bug::LateKill) { 10 } else { 1 };
         if journal.contains(&id) {
             if !is_bound {
                 self.supervisors.extend(id, deadline);
             }
-        } else if is_cancelled {
-            self.declined.insert(id);
+        } else if is_lent || is_cancelled {
+            self.declined.insert(id, if is_lent { AgentEnd::Lost } else { not_started(id) });
             return true;
         } else {
+            // The cluster granted it without knowing of a lent attempt.
+            if exclusive_task.is_some_and(|task| self.runs_task(task)) {
+                return false;
+            }
             // An earlier attempt of the execution is still being killed.
             if journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some() {
                 return false;
@@ -182,7 +217,7 @@ impl Session {
     }
 }
 
-fn not_started(id: AttemptId) -> AttemptReport {
+fn not_started(id: AttemptId) -> AgentEnd {
     // The cluster supplies the tenant, and records no times for this outcome.
     let result = AttemptResult {
         execution: id.0,
@@ -194,13 +229,17 @@ fn not_started(id: AttemptId) -> AttemptReport {
         usage: None,
         artifacts: Vec::new(),
     };
-    let (from, end) = (Position::default(), AgentEnd::Finished(Box::new(result)));
+    AgentEnd::Finished(Box::new(result))
+}
+
+fn declined((id, end): (&AttemptId, &AgentEnd)) -> AttemptReport {
+    let from = Position::default();
     AttemptReport {
-        id,
+        id: *id,
         is_stopping: true,
         from,
         output: Vec::new(),
         artifacts: Vec::new(),
-        end: Some((end, from)),
+        end: Some((end.clone(), from)),
     }
 }

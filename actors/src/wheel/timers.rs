@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::LoanEvent;
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::execution::waits::Wait;
@@ -203,6 +205,7 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
         | Event::TaskMoved { slot, .. }
         | Event::TaskOccurrenceChanged { slot, .. }
         | Event::TaskReplanned { slot, .. }
+        | Event::Agent(AgentEvent::Loan(LoanEvent { slot, .. }), _)
         | Event::Monitor(MonitorEvent::Due { slot, .. })
         | Event::Corrected(CorrectionEvent::Task { slot, .. }) => Some(*slot),
         _ => None,

@@ -430,6 +430,9 @@ impl From<Rejection> for Problem {
             Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
             Rejection::Agent(AgentRejection::NameTaken, _) => conflict("agent_exists", "Agent exists"),
             Rejection::Agent(AgentRejection::NameReserved, _) => unprocessable("invalid", "Invalid content"),
+            Rejection::Agent(AgentRejection::OccurrenceLent, _) => {
+                conflict("occurrence_lent", "Occurrence lent")
+            }
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),

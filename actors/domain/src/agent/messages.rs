@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::loan::{LoanEvent, LoanRequest};
 use super::{AgentId, AgentReport, JoinToken, Labels};
 use crate::command::AttemptResult;
 use crate::identifier::{ExecutionId, NodeId, TaskId};
@@ -86,6 +87,8 @@ pub enum AgentRequest {
         /// Unreachable ones whose agent is in contact again.
         reached: Vec<(ExecutionId, u64)>,
     },
+    /// Changes a loan.
+    Loan(LoanRequest),
 }
 
 /// News about one attempt, from the node that its agent is connected to.
@@ -199,6 +202,8 @@ pub enum AgentEvent {
         /// Whether it is in contact.
         is_reachable: bool,
     },
+    /// A loan changed.
+    Loan(LoanEvent),
 }
 
 impl AgentEvent {
@@ -219,6 +224,16 @@ impl AgentEvent {
             Self::OutputStored { .. } => "AttemptOutputStored",
             Self::Contact { is_reachable: true, .. } => "AttemptReachable",
             Self::Contact { .. } => "AttemptUnreachable",
+            Self::Loan(event) => event.fact.name(),
+        }
+    }
+
+    /// The task, if the event is about an attempt or a loan.
+    #[must_use]
+    pub fn task(&self) -> Option<TaskId> {
+        match self {
+            Self::Loan(event) => Some(event.task),
+            _ => self.attempt().map(|(task, _)| task),
         }
     }
 
@@ -251,4 +266,9 @@ pub enum AgentRejection {
     /// The name has the form of a node's.
     #[error("names of the form `node-ID` are reserved for nodes")]
     NameReserved,
+    /// The occurrence is lent, so it cannot be moved.
+    #[error(
+        "the occurrence is lent to the task's host (`offline`): skip it, and run the task manually instead"
+    )]
+    OccurrenceLent,
 }

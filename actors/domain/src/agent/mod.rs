@@ -3,7 +3,9 @@
 //! A node can be a host too. It is then an agent of the cluster's own tenant, named `node-ID`, and serves every
 //! tenant.
 
+pub mod borrowed;
 mod hosts;
+pub mod loan;
 mod messages;
 pub mod protocol;
 

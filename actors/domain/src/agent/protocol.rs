@@ -11,9 +11,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::loan::{LentOccurrence, LentOutcome};
 use super::{AgentEnd, AgentReport};
 use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::task::action::Action;
+use crate::task::definition::Misfire;
 use crate::task::parameters::Parameter;
 use crate::timestamp::{Span, Timestamp};
 
@@ -36,6 +38,27 @@ pub struct SyncRequest {
     pub attempts: Vec<AttemptReport>,
     /// How long the node may hold the request while it has no order, cancellation or revocation to deliver.
     pub wait: Span,
+    /// Every loan in its ledger.
+    pub loans: Vec<LoanReport>,
+    /// The time on the host's clock. Nothing is lent to a host whose clock is wrong.
+    pub sent_at: Timestamp,
+}
+
+/// The state of a loan on its host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoanReport {
+    /// The task.
+    pub task: TaskId,
+    /// The loan's identifier.
+    pub loan: u64,
+    /// The end of the terms that the agent has.
+    pub until: Timestamp,
+    /// Whether the agent knows that it is recalled.
+    pub is_recalled: bool,
+    /// The first outcomes that the cluster has not acknowledged.
+    pub outcomes: Vec<LentOutcome>,
+    /// Returns it: the host has started nothing after this instant, and never will.
+    pub returned: Option<Timestamp>,
 }
 
 /// The state of an attempt on its host.
@@ -93,6 +116,42 @@ pub struct SyncResponse {
     pub node: NodeId,
     /// Every attempt that the agent holds and that the leader has not given up. All others must be killed.
     pub attempts: Vec<Assignment>,
+    /// Every loan that the agent holds, by task. All others must be dropped.
+    pub loans: Vec<LoanAssignment>,
+}
+
+/// A loan that an agent holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoanAssignment {
+    /// The task.
+    pub task: TaskId,
+    /// The loan's identifier.
+    pub loan: u64,
+    /// Its end.
+    pub until: Timestamp,
+    /// The first occurrence without an outcome. All earlier outcomes are acknowledged.
+    pub first_pending: Option<Timestamp>,
+    /// When it was recalled. The agent starts no later occurrence.
+    pub recalled_at: Option<Timestamp>,
+    /// Its terms, if the request had none or earlier ones, and the response has room for them.
+    pub terms: Option<LoanTerms>,
+}
+
+/// What a host needs to run lent occurrences. It has no secrets, so it may be written to disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoanTerms {
+    /// The occurrences after the end that the request reported.
+    pub occurrences: Vec<LentOccurrence>,
+    /// The first occurrence after the loan's end.
+    pub following: Option<Timestamp>,
+    /// The task's misfire policy.
+    pub misfire: Misfire,
+    /// The task's jitter.
+    pub jitter: Span,
+    /// Whether an occurrence is skipped while another attempt of the task runs.
+    pub is_exclusive: bool,
+    /// The order, without an instant. `None` if the definition has changed since it was lent.
+    pub order: Option<EncodedOrder>,
 }
 
 /// An attempt that an agent holds.
@@ -106,6 +165,10 @@ pub struct Assignment {
     pub is_bound: bool,
     /// Whether it is cancelled.
     pub is_cancelled: bool,
+    /// Whether the agent started it under a loan. It gets no order, so it is lost if it is not in the journal.
+    pub is_lent: bool,
+    /// Its task, if that has `offline` and its attempts must not overlap. Only the host can ensure that.
+    pub exclusive_task: Option<TaskId>,
     /// What this node has stored; the next upload continues there. A node that has nothing gets everything again.
     pub stored: Position,
     /// The encoded [`Order`], if the request did not list the attempt and the response has room for it. It is

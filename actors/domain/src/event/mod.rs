@@ -152,7 +152,7 @@ pub enum Event {
         /// The instant that follows.
         next: Option<Timestamp>,
     },
-    /// An attempt was granted to a worker; the sequence of this event is its fencing token.
+    /// An attempt was granted to a worker; [`Holder::token`] gives its fencing token.
     TaskStarted {
         /// The task.
         task: TaskId,

@@ -2,6 +2,7 @@
 
 use super::Event;
 use crate::activity::Activity;
+use crate::agent::loan::Lent;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::security::SecurityEvent;
 
@@ -106,7 +107,7 @@ impl Event {
             Self::Deadline(event) => Some(event.task()),
             Self::Monitor(event) => event.task(),
             Self::Workflow(event, _) => Some(event.task()),
-            Self::Agent(event, _) => event.attempt().map(|(task, _)| task),
+            Self::Agent(event, _) => event.task(),
             _ => None,
         }
     }
@@ -145,6 +146,18 @@ impl Event {
             Self::Deadline(event) => event.execution(),
             Self::Workflow(event, _) => Some(event.execution()),
             Self::Agent(event, _) => event.attempt().map(|(_, execution)| execution),
+            _ => None,
+        }
+    }
+
+    /// The loan, if the event is the outcome or the start of a lent occurrence.
+    #[must_use]
+    pub fn lent(&self) -> Option<&Lent> {
+        match self {
+            Self::TaskScheduled { binding, .. } | Self::TaskSkipped { binding, .. } => {
+                binding.as_ref()?.lent.as_deref()
+            }
+            Self::TaskStarted { holder, .. } => holder.lent(),
             _ => None,
         }
     }

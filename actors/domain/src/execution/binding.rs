@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::agent::loan::Lent;
 use crate::codec::Since;
 use crate::task::sealed::Sealed;
 
@@ -22,4 +23,7 @@ pub struct Binding {
     /// Its host, in a run on each host.
     #[serde(with = "Since::<20>")]
     pub host: Option<Arc<str>>,
+    /// Its loan, if its occurrence was lent to a host.
+    #[serde(with = "Since::<20>")]
+    pub lent: Option<Arc<Lent>>,
 }

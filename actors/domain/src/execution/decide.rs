@@ -150,7 +150,8 @@ pub fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
     if let Some(cause) = execution.cancelling {
         return stopped(execution, cause, None);
     }
-    if execution.rules.delivery == Delivery::AtMostOnce {
+    let is_lent = execution.grant().is_some_and(|grant| grant.holder.lent().is_some());
+    if execution.rules.delivery == Delivery::AtMostOnce || is_lent {
         return Event::TaskLost { task, execution: id, cause };
     }
     // Below format 16 no losses are counted and no definition has a limit of its own, so the limit is never

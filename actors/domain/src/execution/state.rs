@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::binding::Binding;
+use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
@@ -277,7 +278,7 @@ pub enum Stage {
 pub struct Grant {
     /// The worker that holds it.
     pub holder: Holder,
-    /// The fencing token: the sequence of the event that granted it.
+    /// The fencing token: the sequence of the event that granted or lent it.
     pub token: u64,
     /// When it was granted.
     pub since: Timestamp,
@@ -326,9 +327,28 @@ pub enum Holder {
     Agent {
         /// The name of the host.
         name: Arc<str>,
+        /// Its loan, if the host started the attempt by itself.
+        lent: Option<Arc<Lent>>,
         /// The format version that added this variant.
         since: Since<20>,
     },
+}
+
+impl Holder {
+    /// The loan under which it started the attempt.
+    #[must_use]
+    pub fn lent(&self) -> Option<&Lent> {
+        match self {
+            Self::Agent { lent, .. } => lent.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// The fencing token of its attempt, given the sequence of the `TaskStarted` record.
+    #[must_use]
+    pub fn token(&self, sequence: u64) -> u64 {
+        self.lent().map_or(sequence, |lent| lent.token)
+    }
 }
 
 impl fmt::Display for Holder {

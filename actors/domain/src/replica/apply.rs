@@ -393,6 +393,7 @@ impl<'a> ApplyContext<'a> {
         self.follow_workflows();
         self.grant_to_hosts();
         self.grant();
+        self.follow_loans();
     }
 
     /// Grants as many attempts as possible, up to the per-command limit.

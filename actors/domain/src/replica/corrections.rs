@@ -88,6 +88,7 @@ impl Replica {
                     task.next = *next;
                     task.revision = revision;
                 }
+                self.forget_ended_window(*slot);
             }
         }
     }

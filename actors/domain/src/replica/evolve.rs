@@ -128,6 +128,7 @@ impl Replica {
                 self.revisions += 1;
                 let rules = self.register_rules(tenant, rules);
                 self.chains.link(tenant, *task, rules.after.as_ref());
+                self.index_offline((tenant, *task), &rules, true);
                 let created = Task {
                     id: *task,
                     slot: *slot,
@@ -176,7 +177,10 @@ impl Replica {
                 self.bloom_index.put(task);
                 self.listeners.remove(tenant, task.id, &former);
                 self.listeners.add(task);
+                let (key, rules) = ((tenant, task.id), task.rules.clone());
                 self.unregister_rules(tenant, &former);
+                self.index_offline(key, &former, false);
+                self.index_offline(key, &rules, true);
             }
             Event::TaskPaused { slot, cause, terms, .. } => self.set_paused(*slot, Some((*cause, terms)), at),
             Event::TaskResumed { slot, .. } => self.set_paused(*slot, None, at),
@@ -202,13 +206,21 @@ impl Replica {
 
     fn evolve_occurrence(&mut self, record: &Record) {
         match &record.event {
+            Event::TaskScheduled { slot, .. } if record.event.lent().is_some() => {
+                self.settle_lent(*slot, 1);
+                self.open(record);
+            }
             Event::TaskScheduled { slot, occurrence, next, .. } => {
                 self.settle_occurrence(*slot, *occurrence, *next, 1);
                 self.open(record);
             }
             Event::TaskSkipped { occurrence: Occurrence::Step { .. }, .. } => {}
             Event::TaskSkipped { slot, task, execution, occurrence, scheduled_at, next, .. } => {
-                self.settle_occurrence(*slot, *occurrence, *next, 0);
+                if record.event.lent().is_some() {
+                    self.settle_lent(*slot, 0);
+                } else {
+                    self.settle_occurrence(*slot, *occurrence, *next, 0);
+                }
                 self.expire_join_outcomes(record.header.tenant, *task, *occurrence, None);
                 self.chains.skipped(*task, *execution, *occurrence, record.header.sequence);
                 let last = LastExecution {
@@ -288,14 +300,7 @@ impl Replica {
         task.next = next;
         task.forget_early();
         task.count_runs(runs);
-        if !task.activity.overrides.is_empty() {
-            // An occurrence moved to a later time has not run yet.
-            task.change_overrides(|overrides| {
-                overrides.retain(|at, change| {
-                    *at > instant || matches!(change, Override::Move { done: false, .. })
-                });
-            });
-        }
+        task.drop_settled_overrides();
     }
 
     fn evolve_execution(&mut self, record: &Record) {
@@ -308,7 +313,9 @@ impl Replica {
                 });
             }
             Event::TaskStarted { execution, holder, .. } => {
-                let grant = Grant { holder: holder.clone(), token: record.header.sequence, since: at };
+                let since = holder.lent().map_or(at, |lent| lent.handled_at);
+                let grant =
+                    Grant { holder: holder.clone(), token: holder.token(record.header.sequence), since };
                 self.move_to(&record.event, *execution, Stage::Running(grant), |open| open.attempts += 1);
             }
             Event::TaskRetry { execution, until, ended, .. } => {

@@ -35,6 +35,7 @@ impl Replica {
         let whole = if id.is_step() { self.executions.get(&occurrence.run_of(id)).cloned() } else { None };
         let source = match &whole {
             Some(whole) => self.source_of_step(whole, occurrence, binding.as_deref()),
+            None if record.event.lent().is_some() => self.open_lent(slot, id),
             None => self.open_in_task(slot, id),
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
@@ -99,6 +100,14 @@ impl Replica {
         let rules = host.map_or_else(|| planned.rules.clone(), |host| Arc::new(planned.rules.bound_to(host)));
         let definition = planned.definition.clone();
         Some(Source { task: whole.task, version: whole.task_version, rules, definition })
+    }
+
+    /// A lent occurrence has the rules under which it was lent. Its host has the action, so no order reads the
+    /// definition.
+    fn open_lent(&mut self, slot: u32, id: ExecutionId) -> Option<Source> {
+        let source = self.open_in_task(slot, id)?;
+        let (_, loan) = self.loan_of(self.tasks.get(slot)?)?;
+        Some(Source { version: loan.task_version, rules: loan.rules.clone(), ..source })
     }
 
     /// Lists an execution among its task's open ones. A resumed workflow keeps the definition that it had.

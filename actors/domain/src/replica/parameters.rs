@@ -27,6 +27,8 @@ impl Replica {
             event if event.execution().is_some_and(|id| id.is_step() || self.workflow_run(id).is_some()) => {
                 return;
             }
+            // It was lent under an earlier definition.
+            event if event.lent().is_some() => return,
             Event::TaskScheduled { execution, occurrence, scheduled_at, binding, .. }
             | Event::TaskSkipped { execution, occurrence, scheduled_at, binding, .. } => (
                 self.cause_of_occurrence(task.id, &task.rules, *execution, *occurrence),

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
+use crate::agent::AgentEvent;
+use crate::agent::loan::{LoanEvent, LoanFact};
 use crate::command::{Change, Due, NewTask, Replanned};
 use crate::event::Event;
 use crate::execution::binding::Binding;
@@ -95,7 +97,9 @@ impl ApplyContext<'_> {
         same_version(current, expected_version)?;
         self.check_no_dependents(task)?;
         task_rules::nothing_overdue(current, self.at)?;
-        let slot = current.slot;
+        let (slot, tenant) = (current.slot, self.tenant);
+        self.as_scheduler(|step| step.write_off_loan((tenant, task)));
+        let current = self.own_task(task)?;
         let open = current.activity.open.iter().filter_map(|id| self.replica.executions.get(id));
         let stops: Vec<Event> =
             open.filter_map(|open| execution_rules::stop(open, CancelCause::TaskDeleted)).collect();
@@ -269,7 +273,9 @@ impl Settled {
         match event {
             Event::TaskScheduled { .. } => self.fired += 1,
             Event::TaskSkipped { .. } | Event::TaskMoved { .. } => self.passed_over += 1,
-            Event::TaskMissed { count, .. } | Event::TaskSuppressed { count, .. } => {
+            Event::TaskMissed { count, .. }
+            | Event::TaskSuppressed { count, .. }
+            | Event::Agent(AgentEvent::Loan(LoanEvent { fact: LoanFact::Passed { count, .. }, .. }), _) => {
                 self.passed_over = self.passed_over.saturating_add(*count);
             }
             _ => {}

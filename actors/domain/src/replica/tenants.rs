@@ -81,6 +81,7 @@ impl Replica {
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
+            self.forget_loan(&gone);
         }
         self.backfills.retain(|_, backfill| backfill.task != task);
         self.chains.link(tenant, task, None);

@@ -96,6 +96,16 @@ impl Task {
         });
     }
 
+    /// Makes the instants after `settled` due again. They passed without an outcome.
+    pub(crate) fn take_back_passed(&mut self, settled: Timestamp) {
+        self.settled = settled;
+        self.activity.change(|activity| {
+            let Some(clock_skew) = &mut activity.clock_skew else { return };
+            clock_skew.passed.retain(|run| run.first <= settled);
+            clock_skew.passed.iter_mut().for_each(|run| run.last = run.last.min(settled));
+        });
+    }
+
     /// Drops early ranges that are now in the past.
     pub(crate) fn forget_early(&mut self) {
         let settled = self.settled;

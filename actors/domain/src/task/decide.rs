@@ -10,6 +10,8 @@ use super::definition::Overlap;
 use super::misfire;
 use super::rules::Timing;
 use super::state::{Override, PauseTerms, Phase, Task};
+use crate::agent::loan::{LentWindow, LoanEvent, LoanFact};
+use crate::agent::{AgentEvent, AgentRejection};
 use crate::codec::Since;
 use crate::command::{Change, Due, NewTask, Replanned, SetBack, SkippedRange, SkippedRangeCause};
 use crate::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
@@ -63,6 +65,9 @@ pub fn fire(task: &Task, revision: u64, open: &OpenExecutions, item: &Due, now: 
     if !plausible {
         return Vec::new();
     }
+    if let Some(window) = task.lent_at(item.due).filter(|window| !is_never_lent(task, window, item)) {
+        return leave_to_host(task, window, item).into_iter().collect();
+    }
     let phase = task.phase();
     if let Some(passed) = &item.passed {
         return skip_range(task, phase, item, passed, now).into_iter().collect();
@@ -80,6 +85,27 @@ pub fn fire(task: &Task, revision: u64, open: &OpenExecutions, item: &Due, now: 
     } else {
         vec![missed(task, item.due, item.due, 1, item.next)]
     }
+}
+
+/// Whether an item within a lent window is certainly not in the loan, because it is forbidden or skipped.
+fn is_never_lent(task: &Task, window: &LentWindow, item: &Due) -> bool {
+    window.is_exact
+        && match item.passed {
+            Some(passed) => matches!(passed.cause, SkippedRangeCause::Forbidden { .. }),
+            None => task.activity.overrides.contains_key(&item.due),
+        }
+}
+
+/// Decides an item within a lent window. A range that was planned without the window must be planned again.
+fn leave_to_host(task: &Task, window: &LentWindow, item: &Due) -> Option<Event> {
+    let (last, count) = match item.passed {
+        None => (item.due, 1),
+        Some(SkippedRange { last, count, cause: SkippedRangeCause::Lent { .. } }) => (last, count),
+        Some(_) => return None,
+    };
+    let fact = LoanFact::Passed { first: item.due, last, count, next: item.next };
+    let event = AgentEvent::Loan(LoanEvent { slot: task.slot, task: task.id, fact });
+    (last <= window.until).then_some(Event::Agent(event, Since))
 }
 
 /// Decides a range of skipped instants.
@@ -114,6 +140,8 @@ fn skip_range(task: &Task, phase: Phase, item: &Due, passed: &SkippedRange, now:
                 next,
             })
         }
+        // The loan has ended since the range was planned.
+        SkippedRangeCause::Lent { .. } => None,
     }
 }
 
@@ -161,8 +189,8 @@ pub fn miss_moved(task: &Task, at: Timestamp, now: Timestamp) -> Vec<Event> {
 /// Decides whether a future occurrence may be skipped, moved or restored.
 ///
 /// # Errors
-/// [`Rejection::OccurrencePassed`], [`Rejection::OccurrenceUnchanged`], [`Rejection::MovedIntoThePast`], or
-/// [`Rejection::TooMany`].
+/// [`Rejection::OccurrencePassed`], [`Rejection::OccurrenceUnchanged`], [`Rejection::MovedIntoThePast`],
+/// [`AgentRejection::OccurrenceLent`], or [`Rejection::TooMany`].
 pub fn change_occurrence(
     task: &Task,
     at: Timestamp,
@@ -183,6 +211,10 @@ pub fn change_occurrence(
     match change {
         Change::Restore if present.is_none() => return Err(Rejection::OccurrenceUnchanged { at }),
         Change::Move { to } if to <= now => return Err(Rejection::MovedIntoThePast { to }),
+        // A host that is out of contact would run it at both times.
+        Change::Move { .. } if !is_moved && task.lent_at(at).is_some() => {
+            return Err(Rejection::Agent(AgentRejection::OccurrenceLent, Since));
+        }
         Change::Skip | Change::Move { .. }
             if present.is_none() && task.activity.overrides.len() >= OVERRIDES_PER_TASK_MAX =>
         {

@@ -97,6 +97,9 @@ pub struct Definition {
     /// How long an attempt may be out of contact with the cluster.
     #[serde(with = "Since::<20>")]
     pub lost_after: Option<Span>,
+    /// How far ahead its occurrences are lent to its host, which then runs them without the cluster.
+    #[serde(with = "Since::<20>")]
+    pub offline: Option<Span>,
 }
 
 /// The rights with which a definition was saved.
@@ -158,6 +161,7 @@ impl Definition {
             parameters: BTreeMap::new(),
             hosts: None,
             lost_after: None,
+            offline: None,
         }
     }
 

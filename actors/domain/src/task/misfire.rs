@@ -3,7 +3,7 @@
 //! Instants due during a pause were withheld on purpose, so no grace period applies. They are caught up only
 //! if the policy catches up and they were due shortly before the task was resumed.
 
-use super::definition::MisfirePolicy;
+use super::definition::{Misfire, MisfirePolicy};
 use super::rules::Timing;
 use super::state::Task;
 use crate::limits::PAUSE_CATCH_UP_MAX;
@@ -69,6 +69,19 @@ pub fn is_catch_up(task: &Task, instant: Timestamp, now: Timestamp) -> bool {
     let due = instant.plus(jitter_of(task.id, instant, task.rules.jitter));
     let missed = task.rules.lateness(instant, now) > misfire.grace || was_due_in_pause(task, instant);
     now.since(due) > misfire.grace && !(missed && misfire.policy == MisfirePolicy::Skip)
+}
+
+impl Misfire {
+    /// Whether a host runs a lent occurrence that is `late`. `is_latest` says that no later one is due.
+    #[must_use]
+    pub fn runs_lent(&self, late: Span, is_latest: bool) -> bool {
+        late <= self.grace
+            || match self.policy {
+                MisfirePolicy::Skip => false,
+                MisfirePolicy::RunLatest => late <= self.window && is_latest,
+                MisfirePolicy::RunAll => late <= self.window,
+            }
+    }
 }
 
 /// Whether an instant became due, including its jitter, during the last pause.

@@ -12,7 +12,7 @@ use super::definition::{Definition, MisfirePolicy};
 use super::misfire;
 use super::rules::Timing;
 use super::state::{Phase, Task};
-use crate::codec::CodecError;
+use crate::codec::{CodecError, Since};
 use crate::command::{Due, SkippedRange, SkippedRangeCause};
 use crate::schedule::calendar::Calendar;
 use crate::schedule::{CalendarLookup, OVERDUE_STEPS_MAX, Recurrence, Schedule, ScheduleError, jitter_of};
@@ -219,6 +219,9 @@ pub fn due(
 pub fn gap(task: &Task, revision: u64, timetable: &Timetable, now: Timestamp) -> Option<Due> {
     let first = task.next.filter(|next| task.phase() == Phase::Paused && *next <= now)?;
     let plan = Plan { task, revision, timetable, now, lookup: RefCell::default() };
+    if let Some(lent) = plan.lent(first) {
+        return Some(lent);
+    }
     let bound = match task.activity.overrides.range(first..).next() {
         Some((at, _)) if *at == first => return Some(plan.single(first)),
         Some((at, _)) => now.min(Timestamp(at.0 - 1)),
@@ -260,7 +263,19 @@ impl Plan<'_> {
         self.timetable.forbidden_with(&mut self.lookup.borrow_mut(), instant)
     }
 
+    /// The range of instants from `first` that are left to the task's host, if `first` is one.
+    fn lent(&self, first: Timestamp) -> Option<Due> {
+        let window = self.task.lent_at(first)?;
+        let is_left = |instant| !window.is_exact || self.is_allowed(instant);
+        let (last, count) = is_left(first).then(|| self.walk(first, self.now.min(window.until), is_left))?;
+        let cause = SkippedRangeCause::Lent { since: Since };
+        Some(self.run(first, last, count, cause, self.timetable.next_after(last)))
+    }
+
     fn item(&self, instant: Timestamp) -> Due {
+        if let Some(lent) = self.lent(instant) {
+            return lent;
+        }
         if self.task.activity.overrides.contains_key(&instant) {
             return self.single(instant);
         }

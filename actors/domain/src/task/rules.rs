@@ -71,6 +71,9 @@ pub struct Rules {
     /// How long an attempt on a host may be out of contact; `None` for [`agent::LOST_AFTER`].
     #[serde(with = "Since::<20>")]
     pub lost_after: Option<Span>,
+    /// How far ahead its occurrences are lent to its host.
+    #[serde(with = "Since::<20>")]
+    pub offline: Option<Span>,
 }
 
 /// The dependencies of a task.
@@ -217,6 +220,7 @@ impl Rules {
             has_parameters: !definition.parameters.is_empty(),
             step_resources,
             lost_after: definition.lost_after,
+            offline: definition.offline,
         }
     }
 
@@ -224,6 +228,12 @@ impl Rules {
     #[must_use]
     pub fn is_bound(&self) -> bool {
         self.requirement.host().is_some_and(|needs| needs.bound_to().is_some())
+    }
+
+    /// The host to which its occurrences are lent.
+    #[must_use]
+    pub fn borrower(&self) -> Option<&Arc<str>> {
+        self.offline.and(self.requirement.host()?.bound_to())
     }
 
     /// How long an attempt on a host may be out of contact with the cluster.

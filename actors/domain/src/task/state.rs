@@ -8,10 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::clock_skew::ClockSkew;
 use super::rules::{Rules, Timing};
 use super::sealed::Sealed;
+use crate::agent::loan::LentWindow;
 use crate::codec::Since;
 use crate::event::PauseCause;
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::planted::{self, Bug};
 use crate::sparse_box::{Sparse, SparseBox};
 use crate::timestamp::Timestamp;
 use crate::words::words;
@@ -78,6 +80,9 @@ pub struct Activity {
     /// The duration and reason of its pause, if given.
     #[serde(with = "Since::<12>")]
     pub pause: PauseTerms,
+    /// The instants that are or were lent to its host.
+    #[serde(with = "Since::<20>")]
+    pub lent: Option<Box<LentWindow>>,
 }
 
 /// The duration and reason of a task's pause.
@@ -102,6 +107,7 @@ impl Sparse for Activity {
         resumed_at: Timestamp::MIN,
         clock_skew: None,
         pause: PauseTerms::NONE,
+        lent: None,
     };
 
     fn is_none(&self) -> bool {
@@ -129,6 +135,25 @@ impl Task {
     fn is_exhausted(&self) -> bool {
         let caused = self.rules.listens.is_some() || self.rules.after.is_some();
         caused && self.rules.max_runs.is_some_and(|most| self.runs >= most)
+    }
+
+    /// The lent window, if it covers an instant.
+    #[must_use]
+    pub fn lent_at(&self, instant: Timestamp) -> Option<&LentWindow> {
+        let window = self.activity.lent.as_deref().filter(|window| instant <= window.until);
+        window.filter(|_| !planted::has(Bug::FiredLentOccurrence))
+    }
+
+    /// Drops the overrides of settled instants. An occurrence moved to a later time has not run yet.
+    pub(crate) fn drop_settled_overrides(&mut self) {
+        let settled = self.settled;
+        if !self.activity.overrides.is_empty() {
+            self.change_overrides(|overrides| {
+                overrides.retain(|at, change| {
+                    *at > settled || matches!(change, Override::Move { done: false, .. })
+                });
+            });
+        }
     }
 
     /// Mutates the occurrence overrides.

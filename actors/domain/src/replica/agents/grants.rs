@@ -101,7 +101,8 @@ impl ApplyContext<'_> {
                 self.continue_after(&open);
                 continue;
             };
-            let (attempt, holder) = (open.attempts.saturating_add(1), Holder::Agent { name, since: Since });
+            let attempt = open.attempts.saturating_add(1);
+            let holder = Holder::Agent { name, lent: None, since: Since };
             self.record(
                 open.tenant,
                 Event::TaskStarted { task: open.task, execution: open.id, attempt, holder },

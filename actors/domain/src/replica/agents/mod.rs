@@ -6,17 +6,20 @@
 
 mod attempts;
 mod grants;
+mod lending;
+mod loans;
 mod registry;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use crate::agent::loan::Loan;
 use crate::agent::{Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, agent_id, node_host};
 use crate::execution::state::Execution;
-use crate::identifier::{ExecutionId, TenantId};
+use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::Record;
 use crate::timestamp::Timestamp;
 
@@ -25,6 +28,9 @@ use crate::timestamp::Timestamp;
 pub struct Agents {
     all: BTreeMap<AgentId, Arc<Agent>>,
     tokens: BTreeMap<(TenantId, Arc<str>), JoinToken>,
+    loans: BTreeMap<(AgentId, TaskId), Arc<Loan>>,
+    /// The tasks with `offline`, by the host that they name.
+    offline_tasks: BTreeSet<(AgentId, TaskId)>,
 }
 
 impl Agents {
@@ -136,6 +142,7 @@ impl Replica {
             AgentEvent::Contact { execution, name, is_reachable, .. } => {
                 self.change_held(&id(name), *execution, |held| held.is_unreachable = !is_reachable);
             }
+            AgentEvent::Loan(event) => self.evolve_loan(record, event),
         }
     }
 

@@ -45,6 +45,7 @@ impl ApplyContext<'_> {
             AgentRequest::SetOnline(changes) => return self.record_connections(changes),
             AgentRequest::UpdateAttempts(updates) => return self.update_attempts(updates),
             AgentRequest::SetContact { silent, reached } => return self.set_contact(silent, reached),
+            AgentRequest::Loan(request) => return self.change_loan(request),
         };
         event.into_iter().for_each(|event| self.record_agent(tenant, event));
         Ok(Accepted::Done)

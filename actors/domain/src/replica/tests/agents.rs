@@ -32,26 +32,26 @@ fn each() -> Hosts {
     Hosts { run: RunOn::Each, ..one() }
 }
 
-fn named(name: &str) -> Hosts {
+pub(super) fn named(name: &str) -> Hosts {
     Hosts {
         selector: HostSelector { labels: Labels::new(), names: [name.into()].into() },
         ..Hosts::default()
     }
 }
 
-fn on(hosts: Hosts) -> Definition {
+pub(super) fn on(hosts: Hosts) -> Definition {
     let action = Action::Process(ProcessAction::new("/bin/patch"));
     let base = Definition::new("patch", Trigger::Manual, action);
     Definition { hosts: Some(Box::new(hosts)), overlap: Overlap::Allow, ..base }
 }
 
-fn succeeded() -> AttemptOutcome {
+pub(super) fn succeeded() -> AttemptOutcome {
     AttemptOutcome::Succeeded(None)
 }
 
 impl World {
     /// A tenant with one-slot agents whose role is `web`, and a node that is no host.
-    fn with_agents(names: &str, definition: &Definition) -> Self {
+    pub(super) fn with_agents(names: &str, definition: &Definition) -> Self {
         let mut world = Self::with_worker(8);
         world.scheduler(Request::AdoptFormat { version: agent::FORMAT, since: Since }).expect("adopted");
         let uses = u32::try_from(names.split(' ').count()).expect("few");
@@ -67,7 +67,7 @@ impl World {
         world
     }
 
-    fn manage(&mut self, request: AgentRequest) -> Result<Accepted, Rejection> {
+    pub(super) fn manage(&mut self, request: AgentRequest) -> Result<Accepted, Rejection> {
         self.client(Request::Agent(request, Since))
     }
 
@@ -77,7 +77,7 @@ impl World {
     }
 
     /// Applies a request to this state and to one restored from a snapshot, which must decide alike.
-    fn observe(&mut self, request: AgentRequest) {
+    pub(super) fn observe(&mut self, request: AgentRequest) {
         let mut copy = restored(&self.replica);
         let request = Request::Agent(request, Since);
         let command = Command { stamp: Timestamp(self.now).into(), origin: Origin::Scheduler, request };
@@ -98,7 +98,7 @@ impl World {
     }
 
     /// The hosts that run an attempt, after checking that a fold gives the same state.
-    fn busy_hosts(&self) -> String {
+    pub(super) fn busy_hosts(&self) -> String {
         let mut folded = Replica::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash());
@@ -109,13 +109,13 @@ impl World {
         names.join(" ")
     }
 
-    fn attempt_on(&self, name: &str) -> (ExecutionId, u64) {
+    pub(super) fn attempt_on(&self, name: &str) -> (ExecutionId, u64) {
         let open = self.replica.attempts_of(&agent::agent_id(self.tenant(), &name.into())).next().cloned();
         let open = open.expect(name);
         (open.id, open.grant().expect("running").token)
     }
 
-    fn end_on(&mut self, name: &str, outcome: AttemptOutcome) {
+    pub(super) fn end_on(&mut self, name: &str, outcome: AttemptOutcome) {
         self.end_as(name, self.attempt_on(name), outcome);
     }
 

@@ -27,6 +27,7 @@ mod incidents;
 mod leases;
 mod legal_holds;
 mod limits;
+mod loans;
 mod losses;
 mod monitors;
 mod moves;

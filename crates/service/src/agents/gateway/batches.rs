@@ -24,7 +24,7 @@ const GATHER_PERIOD: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct BatchPart {
     pub(super) heartbeat: Option<AgentId>,
-    pub(super) request: Option<AgentRequest>,
+    pub(super) requests: Vec<AgentRequest>,
     pub(super) updates: Vec<AttemptUpdate>,
     /// Whether the caller will wait for news afterwards, so that a short delay costs nothing.
     pub(super) is_idle: bool,
@@ -32,7 +32,7 @@ pub(super) struct BatchPart {
 
 impl BatchPart {
     fn has_changes(&self) -> bool {
-        self.request.is_some() || !self.updates.is_empty()
+        !self.requests.is_empty() || !self.updates.is_empty()
     }
 }
 
@@ -118,9 +118,9 @@ impl BatchBuilder {
         self.replies.push(reply);
         self.is_urgent |= !part.is_idle || part.has_changes();
         self.bytes += part.heartbeat.as_ref().map_or(0, |(_, name)| name.len() + size_of::<u64>());
-        self.bytes += part.request.as_ref().map_or(0, |request| codec::encode(request).len());
+        self.bytes += part.requests.iter().map(|request| codec::encode(request).len()).sum::<usize>();
         self.batch.heartbeats.extend(part.heartbeat);
-        self.batch.requests.extend(part.request);
+        self.batch.requests.extend(part.requests);
         for update in part.updates {
             let bytes = encoded_bytes(&update);
             if self.updates.len() == RESULTS_PER_COMMAND_MAX || self.updates_bytes + bytes > UPDATES_BYTES_MAX

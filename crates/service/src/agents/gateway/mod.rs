@@ -1,4 +1,4 @@
-//! The node's side of the agent protocol: joining, heartbeats, orders and uploads.
+//! The node's side of the agent protocol: joining, heartbeats, orders, loans and uploads.
 //!
 //! Invariants: nothing that an agent sends is trusted, and it affects only the attempts that the agent holds. A
 //! response comes from a state that is at least as new as the leader's when it acknowledged the heartbeat. Does not
@@ -7,6 +7,7 @@
 mod batches;
 mod checks;
 mod identity;
+mod loans;
 mod orders;
 mod sync;
 mod uploads;

@@ -1,30 +1,36 @@
 //! Serves an agent's request: stores its uploads, passes its heartbeat on, waits for news, and responds.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
 use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_domain::agent::protocol::{
-    Assignment, AttemptId, AttemptReport, MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
+    Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position, SyncRequest,
+    SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
+use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
+use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::replica::Replica;
+use escapement_domain::task::definition::Overlap;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
 use super::checks::{ResultBounds, check_report, check_uploads, checked_end};
 use super::identity::AuthenticatedAgent;
+use super::loans::LoanExchange;
 use super::unknown_agent;
 use super::uploads::ArtifactTarget;
 use crate::ServiceError;
 use crate::agents::AgentService;
 
 /// More than the bytes of an encoded assignment without its order.
-const ASSIGNMENT_BYTES: usize = 80;
+const ASSIGNMENT_BYTES: usize = 100;
 /// How long a request is delayed if the node cannot accept its output yet, so that the agent does not spin.
 const BACKLOG_DELAY: Duration = Duration::from_millis(200);
 /// How long the end of an attempt waits for its output to reach the disk.
@@ -66,7 +72,7 @@ impl AgentService<'_> {
         request: SyncRequest,
     ) -> Result<SyncResponse, ServiceError> {
         let node = self.gateway.dependencies()?.node;
-        let SyncRequest { report, attempts, wait } = request;
+        let SyncRequest { report, attempts, wait, loans, sent_at } = request;
         let deadline = self.clock().monotonic() + Duration::from(wait.min(WAIT_MAX));
         check_uploads(&attempts)?;
         let is_changed = self.deps.machine.read(|replica| {
@@ -76,22 +82,24 @@ impl AgentService<'_> {
         if is_changed {
             check_report(&report)?;
         }
-        let request = is_changed
-            .then_some(report)
-            .map(|report| AgentRequest::Report { agent: agent.id.clone(), report });
+        let mut loans = LoanExchange::new(&agent.id, loans, sent_at, self.now());
+        let mut requests = self.deps.machine.read(|replica| loans.requests(replica, self.now()));
+        requests.extend(is_changed.then(|| AgentRequest::Report { agent: agent.id.clone(), report }));
         let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect();
         let updates = self.store_all(&agent.id, attempts).await?;
-        let part = BatchPart { heartbeat: Some(agent.id.clone()), request, updates, is_idle: wait.0 > 0 };
+        let part = BatchPart { heartbeat: Some(agent.id.clone()), requests, updates, is_idle: wait.0 > 0 };
         let reply = self.gateway.batcher.submit(part).await?;
         self.await_applied(reply.index).await?;
-        let mut attempts = self.await_news(agent, &listed, &reply.given_up, deadline).await?;
-        let failures = self.complete_assignments(&agent.id, &listed, &mut attempts).await;
+        let (mut attempts, loans) =
+            self.await_news(agent, &listed, &loans, &reply.given_up, deadline).await?;
+        let room = MESSAGE_BYTES_MAX.saturating_sub(codec::encode(&loans).len());
+        let failures = self.complete_assignments(&agent.id, &listed, &mut attempts, room).await;
         if !failures.is_empty() {
             let reply =
                 self.gateway.batcher.submit(BatchPart { updates: failures, ..BatchPart::default() }).await?;
             self.await_applied(reply.index).await?;
         }
-        Ok(SyncResponse { node, attempts })
+        Ok(SyncResponse { node, attempts, loans })
     }
 
     /// Stores a request's uploads, and returns the updates for the log.
@@ -195,30 +203,44 @@ impl AgentService<'_> {
         Ok(is_news.then(|| AttemptUpdate { agent: agent.clone(), execution, token, stored_on, end }))
     }
 
-    /// Returns the agent's attempts once they differ from what it knows, at the deadline, or when the node stops.
+    /// Returns the agent's attempts and loans once they differ from what it knows, at the deadline, or when the node
+    /// stops. Both come from one state, so an acknowledged start is among the attempts unless it has ended.
     async fn await_news(
         self,
         agent: &AuthenticatedAgent,
         listed: &Listed,
+        loans: &LoanExchange<'_>,
         given_up: &[AttemptId],
         deadline: Duration,
-    ) -> Result<Vec<Assignment>, ServiceError> {
+    ) -> Result<(Vec<Assignment>, Vec<LoanAssignment>), ServiceError> {
         let mut leadership = self.deps.log.leadership();
         let mut log_ended = pin!(async move { while leadership.changed().await.is_ok() {} });
         let mut is_due = false;
         loop {
             let left = deadline.saturating_sub(self.clock().monotonic());
-            let (attempts, waiter) = self.deps.machine.read(|replica| {
+            let news = self.deps.machine.read(|replica| {
                 if !agent.is_current(replica) {
                     return Err(unknown_agent());
                 }
                 let attempts = assignments(replica, &agent.id, given_up);
-                let waits = !is_due && !left.is_zero() && !has_news(&attempts, listed);
+                if is_due
+                    || left.is_zero()
+                    || has_news(&attempts, listed)
+                    || loans.has_news(replica, self.now())
+                {
+                    return Ok(ControlFlow::Break((attempts, loans.assignments(replica))));
+                }
                 let held = attempts.iter().map(|attempt| attempt.id.0);
-                let waiter = waits.then(|| self.gateway.waiters.register(&agent.id, held));
-                Ok((attempts, waiter))
+                Ok(ControlFlow::Continue(self.gateway.waiters.register(
+                    &agent.id,
+                    held,
+                    loans.tasks(replica),
+                )))
             })?;
-            let Some(waiter) = waiter else { return Ok(attempts) };
+            let waiter = match news {
+                ControlFlow::Break(news) => return Ok(news),
+                ControlFlow::Continue(waiter) => waiter,
+            };
             is_due = tokio::select! {
                 biased;
                 () = waiter.woken() => false,
@@ -235,11 +257,12 @@ impl AgentService<'_> {
         agent: &AgentId,
         listed: &Listed,
         attempts: &mut Vec<Assignment>,
+        room: usize,
     ) -> Vec<AttemptUpdate> {
-        let mut room = Some(MESSAGE_BYTES_MAX.saturating_sub((attempts.len() + 1) * ASSIGNMENT_BYTES));
+        let mut room = Some(room.saturating_sub((attempts.len() + 1) * ASSIGNMENT_BYTES));
         let (mut failures, mut failure_bytes) = (Vec::new(), 0);
         for attempt in attempts.iter_mut() {
-            if listed.contains_key(&attempt.id) {
+            if listed.contains_key(&attempt.id) || attempt.is_lent {
                 if let Some(upload) = self.gateway.uploads.get(attempt.id) {
                     attempt.stored = upload.lock().await.position();
                 }
@@ -284,11 +307,17 @@ impl AgentService<'_> {
 /// The attempts that an agent holds, without positions and orders.
 fn assignments(replica: &Replica, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
     let all = replica.attempts_of(agent).filter_map(|open| {
+        // A backfill has its own concurrency.
+        let is_exclusive = open.rules.offline.is_some()
+            && open.rules.overlap == Overlap::Skip
+            && !matches!(open.occurrence, Occurrence::Backfill { .. });
         Some(Assignment {
             id: (open.id, open.grant()?.token),
             lost_after: open.rules.contact_timeout(),
             is_bound: open.rules.is_bound(),
             is_cancelled: open.cancelling.is_some(),
+            is_lent: open.grant()?.holder.lent().is_some(),
+            exclusive_task: is_exclusive.then_some(open.task),
             stored: Position::default(),
             order: None,
         })

@@ -8,16 +8,18 @@ use escapement_actors::machine::Applied;
 use escapement_domain::agent::{AgentEvent, AgentId, agent_id};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Topic {
-    /// Grants to an agent, and its revocation.
+    /// Grants to an agent, changes of it, and tasks that may be lent to it.
     Agent(AgentId),
     /// Anything about an execution.
     Execution(ExecutionId),
+    /// Anything about a task that is or may be lent.
+    Task(TaskId),
 }
 
 /// The held requests by topic and serial number.
@@ -36,9 +38,15 @@ pub(super) struct Waiter<'a> {
 
 impl Waiters {
     /// Registers a request. Call it while reading the state, so that no later record is missed.
-    pub(super) fn register(&self, agent: &AgentId, held: impl Iterator<Item = ExecutionId>) -> Waiter<'_> {
+    pub(super) fn register(
+        &self,
+        agent: &AgentId,
+        held: impl Iterator<Item = ExecutionId>,
+        tasks: impl Iterator<Item = TaskId>,
+    ) -> Waiter<'_> {
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
-        let topics = held.map(Topic::Execution).chain([Topic::Agent(agent.clone())]);
+        let topics =
+            held.map(Topic::Execution).chain(tasks.map(Topic::Task)).chain([Topic::Agent(agent.clone())]);
         let keys: Vec<_> = topics.map(|topic| (topic, serial)).collect();
         let notify = Arc::new(Notify::new());
         self.entries.lock().extend(keys.iter().map(|key| (key.clone(), notify.clone())));
@@ -57,11 +65,18 @@ impl Waiters {
         for record in applied.records.iter() {
             let agent = match &record.event {
                 Event::TaskStarted { holder: Holder::Agent { name, .. }, .. }
-                | Event::Agent(AgentEvent::Revoked { name }, _) => Some(agent_id(record.header.tenant, name)),
+                | Event::Agent(
+                    AgentEvent::Revoked { name }
+                    | AgentEvent::Drained { name, .. }
+                    | AgentEvent::Labelled { name, .. },
+                    _,
+                ) => Some(name),
+                Event::TaskCreated { rules, .. } | Event::TaskUpdated { rules, .. } => rules.borrower(),
                 _ => None,
             };
+            let agent = agent.map(|name| Topic::Agent(agent_id(record.header.tenant, name)));
             let execution = record.event.execution().map(Topic::Execution);
-            for topic in execution.into_iter().chain(agent.map(Topic::Agent)) {
+            for topic in execution.into_iter().chain(agent).chain(record.event.task().map(Topic::Task)) {
                 entries
                     .range((topic.clone(), 0)..=(topic, u64::MAX))
                     .for_each(|(_, notify)| notify.notify_one());

@@ -1,0 +1,253 @@
+//! A host's side of one [loan](super::loan). The agent stores it before it acts on a change.
+//!
+//! Invariant: no occurrence at or before `handled` ever starts, and `handled` never decreases.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use super::loan::{LentDecision, LentOccurrence, LentOutcome};
+use super::protocol::{AttemptId, EncodedOrder, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Order};
+use crate::codec;
+use crate::execution::state::Occurrence;
+use crate::identifier::{ExecutionId, TaskId};
+use crate::schedule::jitter_of;
+use crate::task::definition::Misfire;
+use crate::timestamp::{Span, Timestamp};
+
+/// A loan as its host has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Borrowed {
+    task: TaskId,
+    /// The loan's identifier; 0 if the entry was damaged.
+    loan: u64,
+    until: Timestamp,
+    following: Option<Timestamp>,
+    misfire: Misfire,
+    jitter: Span,
+    is_exclusive: bool,
+    order: Option<EncodedOrder>,
+    recalled_at: Option<Timestamp>,
+    /// The last occurrence that this host may have started, under this loan or an earlier one.
+    handled: Timestamp,
+    pending: VecDeque<LentOccurrence>,
+    /// The outcomes that the cluster has not acknowledged, each with its fencing token.
+    outcomes: VecDeque<(LentOutcome, u64)>,
+    /// The task's attempts that may be running here, lent or not.
+    pub attempts: BTreeSet<AttemptId>,
+}
+
+/// The start of a lent occurrence.
+#[derive(Clone, Debug)]
+pub struct LentStart {
+    /// The attempt.
+    pub id: AttemptId,
+    /// Its order.
+    pub order: EncodedOrder,
+}
+
+impl Borrowed {
+    /// An entry without a loan, under which occurrences up to `handled` may have started.
+    #[must_use]
+    pub fn empty(task: TaskId, handled: Timestamp) -> Self {
+        Self {
+            task,
+            loan: 0,
+            until: Timestamp::MIN,
+            following: None,
+            misfire: Misfire::default(),
+            jitter: Span::ZERO,
+            is_exclusive: false,
+            order: None,
+            recalled_at: None,
+            handled,
+            pending: VecDeque::new(),
+            outcomes: VecDeque::new(),
+            attempts: BTreeSet::new(),
+        }
+    }
+
+    /// Applies what the cluster says about the task's loan. Returns whether the change must be stored.
+    pub fn follow(&mut self, assignment: LoanAssignment) -> bool {
+        let LoanAssignment { loan, until, first_pending, recalled_at, terms, .. } = assignment;
+        let is_changed = self.loan != loan || self.recalled_at != recalled_at || terms.is_some();
+        if self.loan != loan {
+            let attempts = std::mem::take(&mut self.attempts);
+            *self = Self { loan, attempts, ..Self::empty(self.task, self.handled) };
+        }
+        if let Some(terms) = terms {
+            self.pending.extend(terms.occurrences.into_iter().filter(|it| it.at > self.until));
+            self.until = self.until.max(until);
+            self.following = terms.following;
+            self.misfire = terms.misfire;
+            self.jitter = terms.jitter;
+            self.is_exclusive = terms.is_exclusive;
+            self.order = terms.order.or(self.order.take());
+        }
+        self.recalled_at = recalled_at;
+        let is_open = |at: Timestamp| first_pending.is_some_and(|first| at >= first);
+        self.outcomes.retain(|(outcome, _)| is_open(outcome.at));
+        self.pending
+            .retain(|it| is_open(it.at) && recalled_at.is_none_or(|recalled_at| it.at <= recalled_at));
+        is_changed
+    }
+
+    /// The report of the loan, with at most `outcomes_max` outcomes.
+    #[must_use]
+    pub fn report(&self, outcomes_max: usize) -> LoanReport {
+        let is_done = self.pending.is_empty() && self.outcomes.is_empty();
+        LoanReport {
+            task: self.task,
+            loan: self.loan,
+            until: self.until,
+            is_recalled: self.recalled_at.is_some(),
+            outcomes: self.outcomes.iter().take(outcomes_max).map(|(outcome, _)| *outcome).collect(),
+            // Without terms, it may lack occurrences from before the recall.
+            returned: self
+                .recalled_at
+                .filter(|_| is_done && self.until > Timestamp::MIN)
+                .map(|recalled_at| recalled_at.max(self.handled)),
+        }
+    }
+
+    /// Whether the cluster lacks one of its outcomes.
+    #[must_use]
+    pub fn has_outcomes(&self) -> bool {
+        !self.outcomes.is_empty()
+    }
+
+    /// The attempts whose start the cluster has not acknowledged.
+    pub fn unreported_starts(&self) -> impl Iterator<Item = AttemptId> {
+        let started = self.outcomes.iter().filter(|(outcome, _)| outcome.decision == LentDecision::Started);
+        started.map(|(outcome, token)| self.attempt(outcome.at, *token))
+    }
+
+    /// When the next occurrence is due.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Timestamp> {
+        self.pending.front().map(|it| it.at.plus(jitter_of(self.task, it.at, self.jitter)))
+    }
+
+    /// Decides the next occurrence, if it is due. `is_running` says that one of [`Borrowed::attempts`] runs.
+    #[must_use]
+    pub fn decide(&self, now: Timestamp, is_running: bool) -> Option<LentDecision> {
+        let at = self.pending.front().filter(|_| self.next_due().is_some_and(|due| due <= now))?.at;
+        let following = self.pending.get(1).map(|it| it.at).or(self.following);
+        let late = now.since(at.plus(self.jitter));
+        Some(if at <= self.handled {
+            LentDecision::Unknown
+        } else if self.order.is_none() || !self.misfire.runs_lent(late, following.is_none_or(|it| it > now)) {
+            LentDecision::Missed
+        } else if self.is_exclusive && is_running {
+            LentDecision::Overlap
+        } else {
+            LentDecision::Started
+        })
+    }
+
+    /// Records the decision on the next occurrence, and returns its start if it has one.
+    pub fn record(&mut self, decision: LentDecision, now: Timestamp) -> Option<LentStart> {
+        let LentOccurrence { at, token } = self.pending.pop_front()?;
+        self.handled = self.handled.max(at);
+        self.outcomes.push_back((LentOutcome { at, handled_at: now, decision }, token));
+        let template = self.order.as_ref().filter(|_| decision == LentDecision::Started)?;
+        let id = self.attempt(at, token);
+        // The supervisor fails an order of a newer release with the reason.
+        let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("an order", &template.0).map_or_else(
+            |_| template.clone(),
+            |order| {
+                EncodedOrder(codec::encode(&Order {
+                    scheduled_at: at,
+                    correlation_id: id.0.to_string(),
+                    ..order
+                }))
+            },
+        );
+        self.attempts.insert(id);
+        Some(LentStart { id, order })
+    }
+
+    fn attempt(&self, at: Timestamp, token: u64) -> AttemptId {
+        (ExecutionId::of(self.task, Occurrence::Scheduled(at), at), token)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agent::protocol::LoanTerms;
+
+    const TASK: TaskId = TaskId(1);
+    const HOUR: i64 = 3_600_000;
+
+    fn hour(number: i64) -> Timestamp {
+        Timestamp(number * HOUR)
+    }
+
+    /// A loan of the hours 1 to 3.
+    fn assignment(loan: u64) -> LoanAssignment {
+        let terms = LoanTerms {
+            occurrences: (1..=3).map(|number| LentOccurrence { at: hour(number), token: loan }).collect(),
+            following: Some(hour(4)),
+            misfire: Misfire::default(),
+            jitter: Span::ZERO,
+            is_exclusive: true,
+            order: Some(EncodedOrder(Vec::new())),
+        };
+        let first_pending = Some(hour(1));
+        LoanAssignment {
+            task: TASK,
+            loan,
+            until: hour(3),
+            first_pending,
+            recalled_at: None,
+            terms: Some(terms),
+        }
+    }
+
+    fn borrowed() -> Borrowed {
+        let mut borrowed = Borrowed::empty(TASK, Timestamp::MIN);
+        assert!(borrowed.follow(assignment(7)));
+        borrowed
+    }
+
+    fn decide_due(borrowed: &mut Borrowed, now: Timestamp, is_running: bool) -> Vec<LentDecision> {
+        let next = || {
+            let decision = borrowed.decide(now, is_running)?;
+            assert_eq!(borrowed.record(decision, now).is_some(), decision == LentDecision::Started);
+            Some(decision)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn an_occurrence_starts_once_even_if_its_terms_arrive_again() {
+        let mut borrowed = borrowed();
+        assert_eq!(decide_due(&mut borrowed, Timestamp(HOUR - 1), false), []);
+        assert_eq!(decide_due(&mut borrowed, hour(1), false), [LentDecision::Started]);
+        borrowed.follow(assignment(7));
+        assert_eq!(decide_due(&mut borrowed, hour(1), false), []);
+        borrowed.follow(assignment(8));
+        assert_eq!(decide_due(&mut borrowed, hour(1), false), [LentDecision::Unknown]);
+    }
+
+    #[test]
+    fn the_host_applies_the_misfire_and_overlap_policies() {
+        let mut borrowed = borrowed();
+        let decided = decide_due(&mut borrowed, Timestamp(2 * HOUR + HOUR / 2), false);
+        assert_eq!(decided, [LentDecision::Missed, LentDecision::Started]);
+        assert_eq!(decide_due(&mut borrowed, hour(3), true), [LentDecision::Overlap]);
+    }
+
+    #[test]
+    fn a_recalled_loan_is_returned_once_its_outcomes_are_acknowledged() {
+        let mut borrowed = borrowed();
+        decide_due(&mut borrowed, hour(1), false);
+        let recalled = LoanAssignment { recalled_at: Some(hour(0)), terms: None, ..assignment(7) };
+        borrowed.follow(recalled.clone());
+        assert_eq!((borrowed.next_due(), borrowed.report(8).returned), (None, None));
+        assert_eq!(borrowed.unreported_starts().count(), 1);
+        borrowed.follow(LoanAssignment { first_pending: Some(hour(2)), ..recalled });
+        assert_eq!(borrowed.report(8).returned, Some(hour(1)));
+    }
+}

@@ -1,0 +1,195 @@
+//! Runs the occurrences that are lent to a host, whether or not the cluster can be reached.
+//!
+//! Invariant: the ledger has a start before a supervisor gets it. An occurrence therefore starts at most once, and
+//! one that a crash separates from its supervisor is lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_domain::agent::borrowed::Borrowed;
+use escapement_domain::agent::loan::LentDecision;
+use escapement_domain::agent::protocol::{
+    Assignment, AttemptId, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX,
+};
+use escapement_domain::agent::{AgentReport, FORMAT};
+use escapement_domain::codec;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::planted::{self, Bug};
+use escapement_domain::timestamp::Timestamp;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::AgentDependencies;
+use super::ports::{Ledger, Supervisors};
+use crate::ports::Clock;
+
+/// How long a starting agent waits for the cluster, which may have recalled its overdue occurrences.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest sleep while an occurrence is pending, because the clock may be set or the host suspended.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// How often a due occurrence is tried again while all slots are taken.
+const SLOT_POLL: Duration = Duration::from_millis(100);
+
+/// The loans of a host.
+pub(super) struct Loans {
+    ledger: Arc<dyn Ledger>,
+    supervisors: Arc<dyn Supervisors>,
+    clock: Arc<dyn Clock>,
+    report: watch::Receiver<AgentReport>,
+    entries: Mutex<BTreeMap<TaskId, Borrowed>>,
+    /// Notified when a request has ended, with or without a response.
+    pub(super) exchanged: Notify,
+    /// Notified when there is a new outcome.
+    pub(super) decided: Notify,
+}
+
+impl Loans {
+    pub(super) fn load(dependencies: &AgentDependencies) -> Self {
+        let AgentDependencies { ledger, supervisors, clock, report, .. } = dependencies.clone();
+        let read = |(task, bytes): (TaskId, io::Result<Vec<u8>>)| {
+            let decode = |bytes: Vec<u8>| {
+                codec::decode::<Borrowed, MESSAGE_BYTES_MAX>("a loan", &bytes).map_err(io::Error::other)
+            };
+            let entry = bytes.and_then(decode).unwrap_or_else(|error| {
+                tracing::error!(%task, %error, "cannot read a loan; the task does not run until the cluster responds");
+                Borrowed::empty(task, clock.now())
+            });
+            (task, entry)
+        };
+        let entries = Mutex::new(ledger.load().into_iter().map(read).collect());
+        Self { ledger, supervisors, clock, report, entries, exchanged: Notify::new(), decided: Notify::new() }
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    /// The reports of all loans, with at most `outcomes_max` outcomes together.
+    pub(super) fn reports(&self, mut outcomes_max: usize) -> Vec<LoanReport> {
+        let report = |entry: &Borrowed| {
+            let report = entry.report(outcomes_max);
+            outcomes_max -= report.outcomes.len();
+            report
+        };
+        self.entries.lock().values().map(report).collect()
+    }
+
+    /// Whether there is an outcome to report or a loan to return.
+    pub(super) fn has_news(&self) -> bool {
+        self.entries.lock().values().any(|entry| entry.has_outcomes() || entry.report(0).returned.is_some())
+    }
+
+    /// The attempts that the cluster does not know yet.
+    pub(super) fn unreported_starts(&self) -> BTreeSet<AttemptId> {
+        self.entries.lock().values().flat_map(Borrowed::unreported_starts).collect()
+    }
+
+    /// Whether an attempt is known to be of a task.
+    pub(super) fn is_of_task(&self, task: TaskId, id: AttemptId) -> bool {
+        self.entries.lock().get(&task).is_some_and(|entry| entry.attempts.contains(&id))
+    }
+
+    /// Applies a response's loans, and notes its attempts of lent tasks before they start.
+    ///
+    /// # Errors
+    /// The ledger cannot be written. The affected loans are unchanged.
+    pub(super) fn apply(&self, loans: Vec<LoanAssignment>, attempts: &[Assignment]) -> io::Result<()> {
+        let mut entries = self.entries.lock();
+        let mut omitted = std::mem::take(&mut *entries);
+        let mut stored = Ok(());
+        for assignment in loans {
+            let task = assignment.task;
+            let before = omitted.remove(&task).unwrap_or_else(|| Borrowed::empty(task, Timestamp::MIN));
+            let mut entry = before.clone();
+            let mut is_changed = entry.follow(assignment);
+            for attempt in attempts.iter().filter(|attempt| attempt.exclusive_task == Some(task)) {
+                is_changed |= entry.attempts.insert(attempt.id);
+            }
+            if is_changed && let Err(error) = self.store(task, &entry) {
+                // A loan may be returned only if a restart cannot revive it.
+                entry = before;
+                stored = Err(error);
+            }
+            entries.insert(task, entry);
+        }
+        for (task, entry) in omitted {
+            let starts = entry.unreported_starts().count();
+            if starts > 0 {
+                tracing::warn!(%task, starts, "the cluster has written off a loan; its last runs are not recorded");
+            }
+            if let Err(error) = self.ledger.remove(task) {
+                entries.insert(task, Borrowed::empty(task, self.clock.now()));
+                stored = Err(error);
+            }
+        }
+        stored
+    }
+
+    /// Decides each lent occurrence when it is due. Never returns.
+    pub(super) async fn run<T>(&self) -> T {
+        // Either way the occurrences are the host's to run.
+        let _ = tokio::time::timeout(FIRST_CONTACT_TIMEOUT, self.exchanged.notified()).await;
+        loop {
+            match self.decide_due() {
+                Some(delay) => drop(tokio::time::timeout(delay, self.exchanged.notified()).await),
+                None => self.exchanged.notified().await,
+            }
+        }
+    }
+
+    /// Returns the delay until the next check, or `None` if nothing is pending.
+    fn decide_due(&self) -> Option<Duration> {
+        let delay_of = |(task, entry): (&TaskId, &mut Borrowed)| {
+            if let Err(error) = self.decide(*task, entry) {
+                tracing::error!(%task, %error, "cannot write to the ledger, so a lent occurrence cannot start");
+                return Some(SLEEP_MAX);
+            }
+            let delay = Duration::from(entry.next_due()?.since(self.clock.now()));
+            Some(if delay.is_zero() { SLOT_POLL } else { delay.min(SLEEP_MAX) })
+        };
+        self.entries.lock().iter_mut().filter_map(delay_of).min()
+    }
+
+    /// Decides a loan's due occurrences, unless one must wait for a slot.
+    fn decide(&self, task: TaskId, entry: &mut Borrowed) -> io::Result<()> {
+        while entry.next_due().is_some_and(|due| due <= self.clock.now()) {
+            let (now, attempts) = (self.clock.now(), self.supervisors.attempts());
+            let running: BTreeSet<AttemptId> =
+                attempts.iter().filter(|it| it.end.is_none()).map(|it| it.id).collect();
+            let has_slot = running.len() < self.report.borrow().slots as usize;
+            let is_running = !entry.attempts.is_disjoint(&running);
+            let (mut changed, mut start, mut is_decided) = (entry.clone(), None, false);
+            // One write covers all that a stopped host has missed.
+            while start.is_none()
+                && let Some(decision) = changed.decide(now, is_running)
+                && (has_slot || decision != LentDecision::Started)
+            {
+                if decision == LentDecision::Started {
+                    changed.attempts.retain(|id| running.contains(id));
+                }
+                start = changed.record(decision, now);
+                is_decided = true;
+            }
+            if !is_decided {
+                break;
+            }
+            if !planted::has(Bug::UnjournaledLentStart) {
+                self.store(task, &changed)?;
+            }
+            *entry = changed;
+            self.decided.notify_one();
+            if let Some(start) = start
+                && let Err(error) = self.supervisors.start(start.id, start.order, None)
+            {
+                tracing::error!(execution = %start.id.0, %error, "cannot start a lent occurrence; it is lost");
+            }
+        }
+        Ok(())
+    }
+
+    fn store(&self, task: TaskId, entry: &Borrowed) -> io::Result<()> {
+        self.ledger.store(task, &codec::encode_since(FORMAT, entry))
+    }
+}

@@ -1,0 +1,172 @@
+//! The loans of an agent: the requests that its heartbeat causes, and their part of the response.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use escapement_domain::agent::loan::{Loan, LoanChange, LoanRequest};
+use escapement_domain::agent::protocol::{
+    EncodedOrder, LoanAssignment, LoanReport, LoanTerms, MESSAGE_BYTES_MAX, Order,
+};
+use escapement_domain::agent::{AgentId, AgentRequest};
+use escapement_domain::codec;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
+use escapement_domain::replica::Replica;
+use escapement_domain::task::definition::Overlap;
+use escapement_domain::task::plan::TimetableError;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::{Span, Timestamp};
+
+/// The difference between a host's clock and the node's above which nothing is lent.
+const CLOCK_ERROR_MAX: Span = Span::seconds(30);
+/// Loans that one request opens or extends, and that it returns.
+const CHANGES_PER_REQUEST_MAX: usize = 8;
+/// Bytes of terms after which a response gets no more.
+const TERMS_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 4;
+
+/// What one request says about loans.
+pub(super) struct LoanExchange<'a> {
+    agent: &'a AgentId,
+    reports: BTreeMap<TaskId, LoanReport>,
+    clock_error: Span,
+    /// The tasks that this request has tried to lend. Another try must wait for the next heartbeat.
+    tried: BTreeSet<TaskId>,
+}
+
+impl<'a> LoanExchange<'a> {
+    pub(super) fn new(
+        agent: &'a AgentId,
+        reports: Vec<LoanReport>,
+        sent_at: Timestamp,
+        now: Timestamp,
+    ) -> Self {
+        let reports = reports.into_iter().map(|report| (report.task, report)).collect();
+        Self {
+            agent,
+            reports,
+            clock_error: now.since(sent_at).max(sent_at.since(now)),
+            tried: BTreeSet::new(),
+        }
+    }
+
+    /// The requests that record the agent's outcomes and returns, and keep its loans long enough.
+    pub(super) fn requests(&mut self, replica: &Replica, now: Timestamp) -> Vec<AgentRequest> {
+        let mut changes = self.reported_changes(replica);
+        let wanted: Vec<&Task> = self.wanted(replica, now).take(CHANGES_PER_REQUEST_MAX).collect();
+        for task in wanted {
+            self.tried.insert(task.id);
+            if self.clock_error > CLOCK_ERROR_MAX {
+                let (agent, error_ms) = (&*self.agent.1, self.clock_error.0);
+                tracing::warn!(agent, task = %task.id, error_ms, "the host's clock is wrong, so nothing is lent to it");
+            } else if let Some(plan) = planned(task, replica.plan_loan(task, now)).flatten() {
+                changes.push((task.id, LoanChange::Lend(plan)));
+            }
+        }
+        let request =
+            |(task, change)| AgentRequest::Loan(LoanRequest { agent: self.agent.clone(), task, change });
+        changes.into_iter().map(request).collect()
+    }
+
+    fn reported_changes(&mut self, replica: &Replica) -> Vec<(TaskId, LoanChange)> {
+        let (mut changes, mut outcomes_left, mut returns_left) =
+            (Vec::new(), LENT_OUTCOMES_PER_REQUEST_MAX, CHANGES_PER_REQUEST_MAX);
+        // The agent repeats whatever does not fit.
+        for report in self.reports.values_mut() {
+            let Some(task) = replica.task(self.agent.0, report.task) else { continue };
+            let (loan, mut outcomes) = (report.loan, std::mem::take(&mut report.outcomes));
+            outcomes.truncate(outcomes_left);
+            outcomes_left -= outcomes.len();
+            // Occurrences from before the recall may be in terms that the agent has not received.
+            let has_terms = |open: &Loan| open.id == loan && open.until <= report.until;
+            let is_returnable =
+                returns_left > 0 && replica.loan_of(task).is_some_and(|(_, open)| has_terms(open));
+            if !outcomes.is_empty() {
+                changes.push((task.id, LoanChange::Report { loan, outcomes }));
+            } else if let Some(through) = report.returned.filter(|_| is_returnable)
+                && let Some(resumption) = planned(task, replica.plan_resumption(task, through))
+            {
+                returns_left -= 1;
+                changes.push((task.id, LoanChange::Return { loan, through, resumption }));
+            }
+        }
+        changes
+    }
+
+    fn wanted<'r>(&self, replica: &'r Replica, now: Timestamp) -> impl Iterator<Item = &'r Task> {
+        let untried = replica.offline_tasks_of(self.agent).filter(|task| !self.tried.contains(&task.id));
+        untried.filter(move |task| replica.wants_loan(task, now))
+    }
+
+    /// The tasks whose records may bring news.
+    pub(super) fn tasks<'r>(&self, replica: &'r Replica) -> impl Iterator<Item = TaskId> + use<'r> {
+        let lent = replica.loans_of(self.agent).map(|(task, _)| task);
+        lent.chain(replica.offline_tasks_of(self.agent).map(|task| task.id))
+    }
+
+    /// Whether a loan differs from what the agent knows, or its next request would be lent more.
+    pub(super) fn has_news(&self, replica: &Replica, now: Timestamp) -> bool {
+        let is_known = |(task, loan): (TaskId, &Loan)| {
+            self.report_of(task, loan)
+                .is_some_and(|it| it.until >= loan.until && it.is_recalled == loan.recalled_at.is_some())
+        };
+        replica.loans_of(self.agent).count() != self.reports.len()
+            || !replica.loans_of(self.agent).all(|(task, loan)| is_known((task, loan)))
+            || self.clock_error <= CLOCK_ERROR_MAX && self.wanted(replica, now).next().is_some()
+    }
+
+    fn report_of(&self, task: TaskId, loan: &Loan) -> Option<&LoanReport> {
+        self.reports.get(&task).filter(|report| report.loan == loan.id)
+    }
+
+    /// The agent's loans, with as many of the terms that it lacks as fit.
+    pub(super) fn assignments(&self, replica: &Replica) -> Vec<LoanAssignment> {
+        let (mut assignments, mut bytes) = (Vec::new(), 0);
+        for (task, loan) in replica.loans_of(self.agent) {
+            let known_until = self.report_of(task, loan).map_or(Timestamp::MIN, |report| report.until);
+            let lacks_terms = known_until < loan.until && bytes < TERMS_BYTES_MAX;
+            let terms = lacks_terms.then(|| LoanTerms {
+                occurrences: loan.pending.iter().copied().filter(|it| it.at > known_until).collect(),
+                following: loan.following,
+                misfire: loan.rules.misfire,
+                jitter: loan.rules.jitter,
+                is_exclusive: loan.rules.overlap == Overlap::Skip,
+                order: replica.task(self.agent.0, task).and_then(|task| order(replica, task, loan)),
+            });
+            bytes += terms.as_ref().map_or(0, |terms| codec::encode(terms).len());
+            assignments.push(LoanAssignment {
+                task,
+                loan: loan.id,
+                until: loan.until,
+                first_pending: loan.pending.front().map(|it| it.at),
+                recalled_at: loan.recalled_at,
+                terms,
+            });
+        }
+        assignments
+    }
+}
+
+fn planned<T>(task: &Task, plan: Result<T, TimetableError>) -> Option<T> {
+    plan.inspect_err(|error| tracing::error!(task = %task.id, %error, "cannot compute the task's loan")).ok()
+}
+
+/// The order of a loan's occurrences. It never has secrets, whatever the action refers to.
+fn order(replica: &Replica, task: &Task, loan: &Loan) -> Option<EncodedOrder> {
+    let definition = task.definition.open_definition().ok().filter(|_| task.version == loan.task_version)?;
+    Some(EncodedOrder(codec::encode(&Order {
+        tenant: replica.tenant_name(task.tenant)?.to_string(),
+        task: task.id,
+        owner: task.owner.to_string(),
+        requested_by: None,
+        attempt: 1,
+        scheduled_at: Timestamp(0),
+        action: definition.action,
+        without_cause: false,
+        values: None,
+        result_bytes_max: RESULT_BYTES_MAX as u64,
+        timeout: definition.timeout,
+        correlation_id: String::new(),
+        retry_items: None,
+        secrets: BTreeMap::new(),
+        id_tokens: BTreeMap::new(),
+    })))
+}

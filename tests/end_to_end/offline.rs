@@ -1,0 +1,71 @@
+//! Offline schedules: a real agent runs lent occurrences while its cluster is down.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::harness::agent::{Agent, join_token, output_lines};
+use crate::harness::api::{Api, items, text};
+use crate::harness::cluster::Cluster;
+use crate::harness::definitions::{script, with};
+use crate::harness::program::run_cli;
+use crate::harness::wait::{instant_in, until};
+
+/// The execution of each start, by the job's own record.
+fn starts(file: &Path) -> Vec<String> {
+    fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn await_starts(file: &Path, more: usize) {
+    let goal = starts(file).len() + more;
+    until("the job starts again", || starts(file).len() >= goal);
+}
+
+#[track_caller]
+fn loan(api: &Api, task: &str) -> Value {
+    api.get(&format!("/api/scheduled-tasks/{task}"))["loan"].clone()
+}
+
+#[test]
+fn lent_occurrences_run_once_without_the_cluster_and_are_reported_later() {
+    let mut cluster = Cluster::start(1);
+    let (api, from) = (cluster.any(), instant_in(0));
+    let mut agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    let file = cluster.scratch_dir().join("starts");
+    let line = format!("echo $ESCAPEMENT_EXECUTION_ID | tee -a {}", file.display());
+    let fields = json!({
+        "hosts": { "names": ["web-1"] },
+        "offline": "10m",
+        "overlap": "allow",
+        "retry": { "max_attempts": 1 },
+    });
+    let trigger = json!({ "type": "interval", "every": "1s" });
+    let task = api.create_id(&with(script("tick", &trigger, &line), fields));
+    until("the host has its loan", || !agent.files_containing("tee -a").is_empty());
+    await_starts(&file, 1);
+
+    cluster.kill(1);
+    await_starts(&file, 2);
+    agent.process.kill();
+    agent.restart_as(&cluster, |command| command);
+    await_starts(&file, 2);
+    let offline_start = starts(&file).pop().expect("started");
+    cluster.restart(1);
+    cluster.await_ready();
+
+    let to = instant_in(0);
+    run_cli(&api, &["task", "pause", &task], None).expect(0);
+    until("the loan is returned", || loan(&api, &task).is_null());
+    let rows = || items(&api.get(&format!("/api/executions?task_id={task}&limit=500")));
+    until("every start has its result", || {
+        let ended = rows().into_iter().filter(|row| row["status"] == "succeeded");
+        ended.map(|row| text(&row, "id")).collect::<BTreeSet<_>>() == starts(&file).into_iter().collect()
+    });
+    let started = starts(&file);
+    assert_eq!(started.len(), started.iter().collect::<BTreeSet<_>>().len(), "{started:?}");
+    assert_eq!(output_lines(&api, &offline_start), Some(vec![offline_start]));
+    run_cli(&api, &["audit", "fires", "--from", &from, "--to", &to, "--task", &task], None).expect(0);
+}
