@@ -241,6 +241,19 @@ pub struct Attempt {
     pub how: Ended,
 }
 
+/// A period in which an agent's host had a fault.
+#[derive(Clone, Copy, Debug)]
+pub struct HostOutage {
+    /// The host's identity at the witness.
+    pub host: NodeId,
+    /// Its start, in simulated ms.
+    pub from: u64,
+    /// Its end, in simulated ms.
+    pub until: u64,
+    /// Whether the host was partitioned. Otherwise its agent did not run.
+    pub is_partition: bool,
+}
+
 /// Counters of injected faults and other events in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
@@ -331,6 +344,8 @@ pub struct Evidence {
     pub without_quorum: Vec<(u64, u64)>,
     /// Periods in which a node was frozen.
     pub frozen: Vec<(NodeId, u64, u64)>,
+    /// The faults of agents' hosts, which are not among the disturbances.
+    pub host_outages: Vec<HostOutage>,
     /// Violations found during the run.
     pub seen: Vec<Violation>,
     /// The run's counters.

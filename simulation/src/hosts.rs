@@ -42,11 +42,13 @@ fn web() -> HostSelector {
     HostSelector { labels: labels_of(0), ..HostSelector::default() }
 }
 
-fn named(numbers: impl IntoIterator<Item = u64>) -> HostSelector {
+/// Selects hosts by name.
+pub(crate) fn named(numbers: impl IntoIterator<Item = u64>) -> HostSelector {
     HostSelector { names: numbers.into_iter().map(host_name).collect(), ..HostSelector::default() }
 }
 
-fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Hosts) -> Definition {
+/// A task that runs on hosts at an interval, without overlap or retries.
+pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Hosts) -> Definition {
     let trigger = Trigger::Interval { every: Span(every_ms), anchor: None };
     Definition {
         hosts: Some(hosts.into()),

@@ -13,6 +13,7 @@ pub mod evidence;
 mod hosts;
 pub mod invariants;
 mod notifications;
+mod offline;
 pub mod plants;
 pub mod profile;
 pub mod progress;

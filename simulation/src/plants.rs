@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 35] = [
+    pub const ALL: [(&str, Self); 38] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -63,6 +63,9 @@ impl Plant {
         ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),
         ("late-kill", Self::Program(Bug::LateKill)),
         ("skipped-chunk", Self::Program(Bug::SkippedChunk)),
+        ("fired-lent-occurrence", Self::Program(Bug::FiredLentOccurrence)),
+        ("unjournaled-lent-start", Self::Program(Bug::UnjournaledLentStart)),
+        ("dropped-returned-occurrence", Self::Program(Bug::DroppedReturnedOccurrence)),
     ];
 }
 

@@ -32,11 +32,13 @@ pub enum Profile {
     Workflows,
     /// All kinds of fault, while tasks run on agents whose hosts have faults of their own.
     Agents,
+    /// All kinds of fault, while hosts run lent occurrences, and their loans are recalled and returned.
+    Offline,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -49,6 +51,7 @@ impl Profile {
         Self::Notifications,
         Self::Workflows,
         Self::Agents,
+        Self::Offline,
     ];
 
     /// Its name.
@@ -67,7 +70,13 @@ impl Profile {
             Self::Notifications => "notifications",
             Self::Workflows => "workflows",
             Self::Agents => "agents",
+            Self::Offline => "offline",
         }
+    }
+
+    /// Whether it has hosts with agents.
+    pub(crate) fn has_agents(self) -> bool {
+        matches!(self, Self::Agents | Self::Offline)
     }
 
     /// The default profile of a seed.
@@ -123,7 +132,9 @@ impl Profile {
         match self {
             Self::Calm | Self::Ahead => Settings { fault_gap_ms: 0, ..storm },
             Self::Storm => storm,
-            Self::Notifications | Self::Agents => Settings { clients: 0, fault_gap_ms: 9_000, ..storm },
+            Self::Notifications | Self::Agents | Self::Offline => {
+                Settings { clients: 0, fault_gap_ms: 9_000, ..storm }
+            }
             Self::Workflows => Settings { clients: 1, fault_gap_ms: 9_000, ..storm },
             Self::Disk => Settings {
                 faults: FaultWeights {

@@ -3,7 +3,7 @@
 use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, hosts, notified, workflows};
+use crate::invariants::{self, Judgement, hosts, loans, notified, workflows};
 use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::trace::TraceDigest;
@@ -72,9 +72,14 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
         violations.extend(workflows::violations(&evidence));
         shortfalls.extend(workflows::shortfalls(&evidence));
     }
-    if profile == Profile::Agents {
+    if profile.has_agents() {
         violations.extend(hosts::violations(&evidence));
+    }
+    if profile == Profile::Agents {
         shortfalls.extend(hosts::shortfalls(&evidence));
+    }
+    if profile == Profile::Offline {
+        shortfalls.extend(loans::shortfalls(&evidence));
     }
     let settled = evidence
         .records

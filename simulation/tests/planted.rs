@@ -22,6 +22,8 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let active_ms = Some(match profile {
         Profile::Notifications => 10_000,
         Profile::Workflows => 20_000,
+        Profile::Offline if plant == Plant::Program(Bug::FiredLentOccurrence) => 10_000,
+        Profile::Offline => 40_000,
         // The other bugs of agents need a long silence under one leader.
         Profile::Agents if !matches!(plant, Plant::Program(Bug::ReplacedBoundAttempt | Bug::LateKill)) => {
             10_000
@@ -239,4 +241,25 @@ fn an_attempt_that_outlives_its_deadline_is_found() {
 #[test]
 fn a_skipped_chunk_of_output_is_found() {
     check_found(Plant::Program(Bug::SkippedChunk), Profile::Agents, 1, &["host-output"]);
+}
+
+#[test]
+fn a_lent_occurrence_that_the_cluster_fires_is_found() {
+    check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 1, &["lent-once"]);
+}
+
+#[test]
+fn a_lent_start_that_is_not_in_the_ledger_is_found() {
+    // After a restart, the host starts the occurrence again, or reports it as missed, or returns it.
+    check_found(
+        Plant::Program(Bug::UnjournaledLentStart),
+        Profile::Offline,
+        1,
+        &["lent-once", "lent-outcome"],
+    );
+}
+
+#[test]
+fn a_returned_occurrence_that_never_fires_is_found() {
+    check_found(Plant::Program(Bug::DroppedReturnedOccurrence), Profile::Offline, 1, &["lent-returned"]);
 }

@@ -67,6 +67,11 @@ fn agent_seeds_pass() {
     check_passes(Profile::Agents);
 }
 
+#[test]
+fn offline_seeds_pass() {
+    check_passes(Profile::Offline);
+}
+
 /// A full run, so that it must also meet the coverage minimums.
 #[test]
 fn notification_seeds_pass_and_cover_every_case() {

@@ -3,7 +3,7 @@
 //! The records show which execution started too early, and the witness shows whether two overlapped.
 //! Exceptions: manual retries and backfills never wait, executions created while overlap was allowed
 //! continue, and held executions are released once it is allowed. The recorded cause of each release is
-//! checked too.
+//! checked too. A host reports lent occurrences in its own time, so *lent-alone* checks those by the witness alone.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut changed: BTreeMap<TaskId, u64> = BTreeMap::new();
     for record in &evidence.records {
         match &record.event {
-            Event::TaskStarted { task, execution, .. } => {
+            Event::TaskStarted { task, execution, holder, .. } => {
                 let open = models.of(record).and_then(|model| model.open.get(execution)).copied();
                 let Some(open) = open else { continue };
                 let beside = running.entry(*task).or_default();
@@ -36,7 +36,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                     ));
                 }
                 beside.insert(*execution, open);
-                grants.insert((*execution, record.header.sequence), open);
+                grants.insert((*execution, holder.token(record.header.sequence)), open);
             }
             Event::TaskReleased { execution, task, cause } => {
                 let entry = record.header.log_index;

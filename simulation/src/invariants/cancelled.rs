@@ -44,8 +44,8 @@ fn cancel_requested(evidence: &Evidence) -> BTreeMap<(ExecutionId, u64), u64> {
     let mut cancel_requested = BTreeMap::new();
     for record in &evidence.records {
         match &record.event {
-            Event::TaskStarted { execution, .. } => {
-                newest.insert(*execution, record.header.sequence);
+            Event::TaskStarted { execution, holder, .. } => {
+                newest.insert(*execution, holder.token(record.header.sequence));
             }
             Event::TaskCancelRequested { execution, .. } => {
                 if let Some(token) = newest.get(execution) {

@@ -67,12 +67,13 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
     found
 }
 
-/// Whether a task recurs indefinitely and was never changed, paused or deleted.
+/// Whether a task recurs indefinitely and was never changed, paused, deleted or lent.
 fn is_unmodified(evidence: &Evidence, history: &TaskHistory) -> bool {
     let [only] = &history.segments[..] else { return false };
     let definition = &only.definition;
     Rules::of(definition).timing == Timing::Recurring
         && definition.max_runs.is_none()
+        && definition.offline.is_none()
         && definition.end_at.is_none()
         && definition.pause_after_failures.is_none()
         && history.deleted.is_none()

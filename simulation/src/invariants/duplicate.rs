@@ -23,6 +23,8 @@ enum Stage {
     Held,
     /// It waits for a worker.
     Queued,
+    /// It was lent, and the next record says whether its host started it.
+    Lent,
     /// It is granted to a worker.
     Granted,
     /// It waits for the time of its next attempt.
@@ -84,7 +86,11 @@ impl ExecutionModel {
                 if !self.occurrences.insert((tenant, *task, once)) {
                     self.found.push(format!("{occurrence:?} of task {task} fired twice"));
                 }
-                let stage = if *held { Stage::Held } else { Stage::Queued };
+                let stage = match event.lent() {
+                    Some(_) => Stage::Lent,
+                    None if *held => Stage::Held,
+                    None => Stage::Queued,
+                };
                 if self.open(*execution, stage, delivery).is_some() {
                     self.found.push(format!("execution {execution} was scheduled twice"));
                 }
@@ -118,6 +124,10 @@ impl ExecutionModel {
         let may_end = is_granted || before == Stage::Held && execution.is_step();
         let (next, is_legal) = match &record.event {
             Event::TaskReleased { .. } => (Stage::Queued, before == Stage::Held),
+            Event::TaskStarted { holder, .. } if holder.lent().is_some() => {
+                (Stage::Granted, before == Stage::Lent)
+            }
+            Event::TaskLost { .. } if before == Stage::Lent => (Stage::Ended { succeeded: false }, true),
             Event::TaskStarted { .. } => (Stage::Granted, before == Stage::Queued),
             Event::TaskRetry { .. } => (Stage::Retrying, is_granted),
             Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => {

@@ -15,9 +15,9 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
     let mut found = Vec::new();
     let skew = evidence.settings.skew_ms();
     for ((_, task), history) in histories {
-        for settled in &history.settled {
+        for settled in history.settled.iter().filter(|it| it.fate != Settlement::Returned) {
             let Some(segment) = history.segments.get(settled.segment) else { continue };
-            // Moved and skipped occurrences have no jitter.
+            // Moved, skipped and passed occurrences have no jitter.
             let waived = settled.fate != Settlement::Fired || is_waived(evidence, *task, settled.at);
             let bound = if waived { Span::ZERO } else { segment.definition.jitter };
             let due = settled.last.plus(jitter_of(*task, settled.last, bound));

@@ -30,7 +30,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
             _ => {}
         }
         if let Event::TaskStarted { execution, holder, .. } = &record.event {
-            let token = record.header.sequence;
+            let token = holder.token(record.header.sequence);
             if matches!(holder, Holder::Outside { .. }) {
                 external.insert((*execution, token));
             }

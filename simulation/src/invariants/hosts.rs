@@ -42,6 +42,8 @@ struct HostModel<'a> {
     agents: BTreeMap<Arc<str>, Arc<Labels>>,
     runs: BTreeMap<ExecutionId, Run>,
     run_of: BTreeMap<ExecutionId, ExecutionId>,
+    /// Lent executions without a recorded start. *lent-outcome* checks their loss.
+    unstarted: BTreeSet<ExecutionId>,
     found: Vec<Violation>,
 }
 
@@ -143,7 +145,12 @@ impl HostModel<'_> {
                 self.begin(&hosts, *run, binding.as_deref(), None);
                 self.check_stop(&hosts, *run, event);
             }
+            Event::TaskScheduled { execution, .. } if event.lent().is_some() => {
+                self.unstarted.insert(*execution);
+            }
+            Event::TaskLost { execution, .. } if self.unstarted.contains(execution) => {}
             Event::TaskStarted { execution, attempt, holder: Holder::Agent { name, .. }, .. } => {
+                self.unstarted.remove(execution);
                 self.start(&hosts, *execution, *attempt, name);
             }
             Event::TaskRequeued { execution, cause, .. } => {

@@ -2,7 +2,7 @@
 //!
 //! Each reason is checked against the task's recorded state at that moment, and so is every execution that
 //! ran despite a reason not to. *followed* checks the outcomes that a step of a chain waited for, and
-//! `workflows` everything about the steps of workflows.
+//! `workflows` everything about the steps of workflows. *lent-decision* checks what a host decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -84,6 +84,7 @@ impl ReasonChecker {
         let tenant = record.header.tenant;
         let now = record.header.at;
         match &record.event {
+            event if event.lent().is_some() => Ok(()),
             Event::TaskScheduled { occurrence, scheduled_at, held, .. } => {
                 check_hold(task, origins, *occurrence, *held)?;
                 let deferred_for = match occurrence {

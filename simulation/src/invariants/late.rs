@@ -3,14 +3,14 @@
 
 use escapement_domain::schedule::jitter_of;
 
-use super::task_history::TaskHistories;
+use super::task_history::{Settlement, TaskHistories};
 use crate::evidence::Evidence;
 use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS};
 
 pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<String> {
     let mut found = Vec::new();
     for ((_, task), history) in histories {
-        for settled in &history.settled {
+        for settled in history.settled.iter().filter(|it| it.fate != Settlement::Returned) {
             let Some(segment) = history.segments.get(settled.segment) else { continue };
             let due = settled.first.plus(jitter_of(*task, settled.first, segment.definition.jitter));
             // Occurrences during a pause are settled when the pause ends or the definition changes.

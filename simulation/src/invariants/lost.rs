@@ -2,6 +2,9 @@
 //!
 //! Each task's timetable is walked from its first occurrence. The settled occurrences must be exactly that
 //! series, up to each change of the task and up to the final pause. Every execution must have ended.
+//!
+//! Instants that are left to a host count as settled until the end of its loan returns them. `loans` checks that they
+//! get an outcome.
 
 use std::collections::BTreeSet;
 
@@ -37,12 +40,16 @@ struct Walk<'a> {
     last: Timestamp,
     /// The number of settled groups checked so far.
     walked: usize,
+    /// The instants that were left to a host, and not returned.
+    passed: BTreeSet<Timestamp>,
+    /// When instants were last returned before the final pause, in simulated ms.
+    returned: u64,
 }
 
 fn walk(evidence: &Evidence, task: TaskId, history: &TaskHistory) -> Result<(), String> {
     let first = history.segments.first().and_then(|segment| segment.next);
     let last = first.map_or(history.created_at, |next| history.created_at.min(Timestamp(next.0 - 1)));
-    let mut walk = Walk { task, history, runs: 0, last, walked: 0 };
+    let mut walk = Walk { task, history, runs: 0, last, walked: 0, passed: BTreeSet::new(), returned: 0 };
     for (place, segment) in history.segments.iter().enumerate() {
         let expected_at_pause = walk.through(evidence, place, segment)?;
         let replaced = history.segments.get(place + 1).map(|next| next.from);
@@ -52,7 +59,8 @@ fn walk(evidence: &Evidence, task: TaskId, history: &TaskHistory) -> Result<(), 
             && let Some(instant) = expected_at_pause
         {
             let due = instant.plus(jitter_of(task, instant, segment.definition.jitter));
-            if evidence.world_time(due) + IN_FLIGHT_MS < evidence.quiesced.cast_signed() {
+            let due = evidence.world_time(due).max(walk.returned.cast_signed());
+            if due + IN_FLIGHT_MS < evidence.quiesced.cast_signed() {
                 return Err(format!("task {task}: {instant} was never settled"));
             }
         }
@@ -75,7 +83,11 @@ impl Walk<'_> {
         let mut expected_at_pause = expected;
         self.nothing_overdue(place, expected)?;
         while let Some(group) = self.history.settled.get(self.walked).filter(|group| group.segment == place) {
-            expected = self.step(segment, &timetable, group, expected)?;
+            expected = if group.fate == Settlement::Returned {
+                self.take_back(evidence, group, expected)?
+            } else {
+                self.step(segment, &timetable, group, expected)?
+            };
             self.walked += 1;
             self.nothing_overdue(place, expected)?;
             if group.at <= evidence.quiesced {
@@ -124,8 +136,8 @@ impl Walk<'_> {
         expected: Option<Timestamp>,
     ) -> Result<Option<Timestamp>, String> {
         let task = self.task;
-        self.runs += u32::from(group.fate != Settlement::Skipped);
-        let ends = group.fate != Settlement::Skipped && self.is_exhausted(segment);
+        self.runs += u32::from(group.fate.is_run());
+        let ends = group.fate.is_run() && self.is_exhausted(segment);
         if group.fate == Settlement::Moved {
             let expected = expected.filter(|_| !ends);
             return if expected == group.next {
@@ -151,12 +163,38 @@ impl Walk<'_> {
             ));
         }
         self.last = last;
+        if group.fate == Settlement::Passed {
+            self.passed.extend(group.instants(timetable));
+        }
         let expected = timetable.next_after(last).filter(|_| !ends);
         if expected == group.next {
             Ok(expected)
         } else {
             Err(format!("task {task}: after {last} comes {expected:?}, not {:?}", group.next))
         }
+    }
+
+    /// Checks the end of a loan: the schedule goes back to the first instant that passed after it, if there is one.
+    fn take_back(
+        &mut self,
+        evidence: &Evidence,
+        end: &Settled,
+        expected: Option<Timestamp>,
+    ) -> Result<Option<Timestamp>, String> {
+        let returned = self.passed.split_off(&Timestamp(end.last.0 + 1)).pop_first();
+        if returned.is_some() {
+            self.last = end.last;
+            if end.at <= evidence.quiesced {
+                self.returned = end.at;
+            }
+        }
+        let expected = returned.or(expected);
+        (expected == end.next).then_some(expected).ok_or_else(|| {
+            format!(
+                "task {}: after its loan until {} comes {expected:?}, not {:?}",
+                self.task, end.last, end.next
+            )
+        })
     }
 
     /// All due occurrences are settled before a task is updated, paused or deleted.

@@ -98,8 +98,8 @@ fn unreported(evidence: &Evidence) -> BTreeSet<(ExecutionId, u64)> {
     let mut unreported = BTreeSet::new();
     for record in &evidence.records {
         match &record.event {
-            Event::TaskStarted { execution, .. } => {
-                held.insert(*execution, record.header.sequence);
+            Event::TaskStarted { execution, holder, .. } => {
+                held.insert(*execution, holder.token(record.header.sequence));
             }
             Event::TaskRequeued { execution, .. } | Event::TaskLost { execution, .. } => {
                 unreported.extend(held.remove(execution).map(|token| (*execution, token)));

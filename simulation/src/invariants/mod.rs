@@ -23,6 +23,7 @@ pub(crate) mod hosts;
 mod justified;
 mod late;
 mod linearizable;
+pub(crate) mod loans;
 mod losses;
 mod lost;
 mod matching;
@@ -115,6 +116,7 @@ pub fn judge(evidence: &Evidence) -> Judgement {
         let found = check(evidence, &histories);
         violations.extend(found.into_iter().map(|detail| Violation { invariant, detail }));
     }
+    violations.extend(loans::violations(evidence, &histories));
     let (matched, matched_soon) = matching::checked_counts(evidence, &histories);
     Judgement { violations, matched, matched_soon }
 }

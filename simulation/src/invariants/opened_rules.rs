@@ -8,7 +8,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::task::definition::{Definition, Delivery};
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
@@ -33,6 +33,11 @@ impl OpenedRules {
             } => {
                 let workflow = self.definition(*task, *task_version)?;
                 return Some(Arc::new(of_step(&workflow, workflow.steps().get(usize::from(*step))?)));
+            }
+            // A lent occurrence has the rules under which it was lent, and is never repeated.
+            Event::TaskScheduled { task, task_version, .. } if event.lent().is_some() => {
+                let (rules, _) = self.versions.get(task)?.get(task_version)?;
+                return Some(Arc::new(Rules { delivery: Delivery::AtMostOnce, ..Rules::clone(rules) }));
             }
             Event::TaskScheduled { task, task_version, .. }
             | Event::TaskReopened { task, task_version, .. } => {

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::{Holder, Occurrence};
 use escapement_domain::record::Record;
@@ -17,6 +19,7 @@ use crate::world::external_workers::EXTERNAL_NODE;
 pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<String> {
     let mut found = Vec::new();
     let mut grants = BTreeMap::new();
+    let mut lent_at = BTreeMap::new();
     let mut tasks = BTreeMap::new();
     let runs: BTreeMap<_, _> = evidence
         .operations
@@ -34,8 +37,18 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
         found.extend(fired_in_a_pause(&models, record));
         models.follow(record);
         match &record.event {
+            Event::Agent(AgentEvent::Loan(LoanEvent { task, fact: LoanFact::Lent { .. }, .. }), _) => {
+                lent_at.insert((*task, record.header.sequence), at);
+                if models.of(record).is_none_or(|model| model.paused) {
+                    found.push(format!("task {task} was lent, but is paused or does not exist"));
+                }
+            }
             Event::TaskStarted { task, execution, holder, .. } => {
-                grants.insert((*execution, record.header.sequence), (holder, at));
+                // The loan is the grant of a lent occurrence, which starts before this record.
+                let token = holder.token(record.header.sequence);
+                let granted =
+                    if holder.lent().is_some() { lent_at.get(&(*task, token)).copied() } else { Some(at) };
+                grants.extend(granted.map(|granted| ((*execution, token), (holder, granted))));
                 let history = histories.get(&(record.header.tenant, *task));
                 tasks.insert(*execution, history.and_then(|history| history.deleted));
                 if history.is_none_or(|history| history.deleted.is_some_and(|deleted| deleted < at)) {
@@ -81,12 +94,13 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
     found
 }
 
-/// Only manual starts, backfills and steps of open workflows may run while a task is paused or has reached `max_runs`.
+/// Only manual starts, backfills, steps of open workflows and occurrences that were lent earlier may run while a task
+/// is paused or has reached `max_runs`.
 fn fired_in_a_pause(models: &TaskModels, record: &Record) -> Option<String> {
     let Event::TaskScheduled { task, occurrence, .. } = &record.event else { return None };
     let is_exempt =
         matches!(occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Step { .. });
-    let model = models.of(record).filter(|_| !is_exempt)?;
+    let model = models.of(record).filter(|_| !is_exempt && record.event.lent().is_none())?;
     (model.paused || model.is_exhausted()).then(|| {
         let paused = model.paused;
         let runs = model.runs;

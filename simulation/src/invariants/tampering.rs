@@ -5,6 +5,7 @@
 //! test.
 
 mod edits;
+mod loans;
 mod work;
 
 use std::collections::BTreeSet;

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -25,6 +27,17 @@ pub(super) enum Settlement {
     Skipped,
     /// An execution at the time to which its occurrence was moved, which is not on the schedule.
     Moved,
+    /// Left to the task's host. The schedule moves on, but this is no outcome.
+    Passed,
+    /// The end of a loan, which settles nothing: the instants that passed after this time are due again.
+    Returned,
+}
+
+impl Settlement {
+    /// Whether it is an execution.
+    pub(super) fn is_run(self) -> bool {
+        matches!(self, Self::Fired | Self::Moved)
+    }
 }
 
 /// Occurrences that were settled together.
@@ -44,10 +57,18 @@ pub(super) struct Settled {
     pub(super) at: u64,
     /// The record's timestamp.
     pub(super) stamp: Timestamp,
-    /// When the task last changed before that, in simulated ms.
+    /// When the task last changed or its loan ended before that, in simulated ms.
     pub(super) changed: u64,
     /// How they were settled.
     pub(super) fate: Settlement,
+}
+
+impl Settled {
+    /// Its instants.
+    pub(super) fn instants(&self, timetable: &Timetable) -> Vec<Timestamp> {
+        let series = std::iter::successors(Some(self.first), |instant| timetable.next_after(*instant));
+        series.take(self.count as usize).collect()
+    }
 }
 
 /// A period with one definition.
@@ -83,7 +104,7 @@ pub(super) struct End {
 pub(super) struct TaskHistory {
     /// Its definitions.
     pub(super) segments: Vec<Segment>,
-    /// Its settled occurrences.
+    /// Its settled occurrences, without the outcomes of lent ones, which do not move its schedule.
     pub(super) settled: Vec<Settled>,
     /// When its definition or phase changed, in simulated ms, and whether it was paused from then on.
     pub(super) phases: Vec<(u64, bool)>,
@@ -101,6 +122,8 @@ pub(super) struct TaskHistory {
     pub(super) triggered: BTreeMap<usize, u32>,
     /// How often it fired, excluding manual starts and backfills.
     runs: u32,
+    /// When its last loan ended, in simulated ms.
+    returned: u64,
 }
 
 impl TaskHistory {
@@ -126,9 +149,9 @@ impl TaskHistory {
         at: u64,
         fate: Settlement,
     ) {
-        self.runs += u32::from(fate != Settlement::Skipped);
+        self.runs += u32::from(fate.is_run());
         self.drop_moves_if_exhausted();
-        let changed = self.phases.last().map_or(0, |(at, _)| *at);
+        let changed = self.phases.last().map_or(0, |(at, _)| *at).max(self.returned);
         let segment = self.segments.len().saturating_sub(1);
         let stamp = record.header.at;
         let (first, last) = instants.into_inner();
@@ -178,6 +201,17 @@ fn apply_record(history: &mut TaskHistory, record: &Record, at: u64) {
         _ => {}
     }
     match event {
+        _ if event.lent().is_some() => {}
+        Event::Agent(AgentEvent::Loan(LoanEvent { fact, .. }), _) => match fact {
+            LoanFact::Passed { first, last, count, next } => {
+                history.settle(*first..=*last, *count, *next, record, at, Settlement::Passed);
+            }
+            LoanFact::Ended { until, next } => {
+                history.returned = at;
+                history.settle(*until..=*until, 0, *next, record, at, Settlement::Returned);
+            }
+            LoanFact::Lent { .. } | LoanFact::Recalled => {}
+        },
         Event::TaskCreated { definition, next, .. } | Event::TaskUpdated { definition, next, .. } => {
             let (paused, stamp) = match event {
                 Event::TaskCreated { paused, created_at, .. } => {

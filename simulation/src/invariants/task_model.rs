@@ -158,7 +158,8 @@ impl TaskModel {
             }
             Event::TaskScheduled { execution, occurrence, held, .. } => {
                 let backfill = matches!(occurrence, Occurrence::Backfill { .. });
-                let alone = !backfill && self.rules.overlap != Overlap::Allow;
+                // The cluster learns of a lent start when it can no longer prevent it.
+                let alone = !backfill && event.lent().is_none() && self.rules.overlap != Overlap::Allow;
                 self.open.insert(
                     *execution,
                     OpenExecution {

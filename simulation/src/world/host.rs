@@ -33,7 +33,6 @@ use super::files::FileDisk;
 use super::process::Process;
 use super::storage::ReadModelDisk;
 use crate::definitions::RARE_PROGRAM;
-use crate::profile::Profile;
 
 /// The cluster's name.
 const CLUSTER: &str = "simulated";
@@ -243,7 +242,7 @@ impl Host {
             formation: self.formation.clone(),
             slots: self.slots,
             lacks_program: self.lacks_program,
-            indexes_output: world.settings.profile == Profile::Agents && !self.damaged,
+            indexes_output: world.settings.profile.has_agents() && !self.damaged,
             options: self.options.clone(),
         };
         let process = Process::start(run(start, calls, inside.clone()));

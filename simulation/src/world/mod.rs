@@ -49,7 +49,7 @@ use self::ledger::Ledger;
 use self::network::{Network, NetworkFaultRates};
 use self::notifications::Receivers;
 use self::target::Target;
-use crate::evidence::{Counts, Evidence, Operation, Violation};
+use crate::evidence::{Counts, Evidence, HostOutage, Operation, Violation};
 use crate::notifications::NotificationEvidence;
 use crate::plants::Planted;
 use crate::profile::{Profile, Settings};
@@ -75,6 +75,7 @@ pub struct World {
     elections: Leaders,
     hosts: RefCell<BTreeMap<NodeId, Host>>,
     agent_hosts: RefCell<Vec<agents::HostSupervisors>>,
+    host_outages: RefCell<Vec<HostOutage>>,
     ledger: RefCell<Ledger>,
     operations: RefCell<Vec<Operation>>,
     disturbances: RefCell<Vec<(u64, u64)>>,
@@ -150,6 +151,7 @@ impl World {
             elections: Leaders::default(),
             hosts: RefCell::default(),
             agent_hosts: RefCell::default(),
+            host_outages: RefCell::default(),
             ledger: RefCell::default(),
             operations: RefCell::default(),
             disturbances: RefCell::new(vec![(0, 5_000)]),
@@ -199,7 +201,7 @@ impl World {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
         }
-        if self.settings.profile == Profile::Agents {
+        if self.settings.profile.has_agents() {
             agents::start(&self);
         }
         tokio::task::spawn_local(admission_changes::revert_changes(self.clone()));
@@ -332,6 +334,7 @@ impl World {
             disturbances: self.disturbances.take(),
             without_quorum: self.without_quorum.take(),
             frozen,
+            host_outages: self.host_outages.take(),
             seen: self.seen.take(),
             counts,
         }

@@ -7,8 +7,12 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{Storage, Tree};
 use escapement_actors::projection::{ExecutionQuery, Failure, Projections, dump};
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::{LoanEvent, LoanFact};
+use escapement_domain::event::Event;
 use escapement_domain::execution::state::{Execution, Occurrence, Stage};
 use escapement_domain::identifier::{NodeId, TaskId, TenantId};
+use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::state::{PauseTerms, Phase, Task};
@@ -74,6 +78,15 @@ fn deadline_of(task: &Task) -> Option<Timestamp> {
     Some(next.plus(jitter_of(task.id, next, task.rules.jitter)))
 }
 
+/// Whether a task's loan has only just ended, which may have made old instants due again.
+fn was_just_returned(records: &[Record], id: TaskId, now: Timestamp) -> bool {
+    let mut recent = records.iter().rev().take_while(|it| it.header.at.0 + SETTLED_BEHIND_MS >= now.0);
+    recent.any(|record| {
+        matches!(&record.event, Event::Agent(AgentEvent::Loan(LoanEvent { task, fact: LoanFact::Ended { .. }, .. }), _)
+            if *task == id)
+    })
+}
+
 /// An upper bound on the time that the steps of a task's backfills still take, in ms.
 fn backfill_ms(state: &Replica, task: &Task) -> u64 {
     let runs = state.backfills_of(task.id).map(|(_, one)| one.left.len() as u64 + u64::from(one.concurrency));
@@ -117,6 +130,7 @@ impl World {
             let tasks = ledger.state().tasks().iter();
             let due = tasks.filter_map(|task| Some((task, deadline_of(task)?)));
             due.filter(|(_, deadline)| deadline.0 + SETTLED_BEHIND_MS < now.0)
+                .filter(|(task, _)| !was_just_returned(ledger.records(), task.id, now))
                 .map(|(task, deadline)| {
                     format!("task {} was due at {deadline} and is not settled at {now}", task.id)
                 })
@@ -168,12 +182,15 @@ impl World {
         let needs_recovery = |host: &Host| !host.retired && (host.lost || host.log.is_recovering());
         let lost = self.hosts.borrow().values().any(needs_recovery) || self.changing.get();
         let hosts = self.busy_hosts();
-        let unfinished =
-            active + open + queued + staged + hosts > 0 || !behind.is_empty() || lost || state.left_over();
+        let loans = state.tasks().iter().filter(|task| state.loan_of(task).is_some()).count();
+        let unfinished = active + open + queued + staged + hosts + loans > 0
+            || !behind.is_empty()
+            || lost
+            || state.left_over();
         unfinished.then(|| {
             format!(
                 "{active} tasks are active, {open} executions open, {queued} queued, {staged} bulks \
-                 staged, {hosts} hosts have attempts, nodes {behind:?} are behind, \
+                 staged, {loans} loans open, {hosts} hosts have attempts or loans, nodes {behind:?} are behind, \
                  membership change or recovery in progress: {lost}"
             )
         })

@@ -1,4 +1,4 @@
-//! The client of the profile `agents`, which creates, starts, cancels and retries the tasks on hosts.
+//! The clients of the profiles `agents` and `offline`, which create and operate the tasks on hosts.
 
 use std::rc::Rc;
 
@@ -7,6 +7,7 @@ use escapement_domain::identifier::TaskId;
 use super::TENANT;
 use crate::evidence::{ClientRequest, ClientResponse, OperationOutcome};
 use crate::hosts::{draw, fixed};
+use crate::offline;
 use crate::rng::SimRng;
 use crate::world::World;
 
@@ -15,7 +16,7 @@ const TASKS: usize = 8;
 /// The mean pause between two requests, in ms.
 const PAUSE_MS: u64 = 400;
 
-/// Runs the client until the world heals.
+/// Runs the client of `agents` until the world heals.
 pub(super) async fn operate(world: Rc<World>) {
     let (fixed, mut tasks) = (fixed(), Vec::new());
     while world.healed().is_none() {
@@ -31,6 +32,35 @@ pub(super) async fn operate(world: Rc<World>) {
         }
         let longest = if tasks.len() < TASKS { PAUSE_MS / 2 } else { 2 * PAUSE_MS };
         world.pause(world.context.draw(|rng| rng.between(1, longest))).await;
+    }
+}
+
+/// Runs the client of `offline` until the world heals.
+pub(super) async fn operate_offline(world: Rc<World>) {
+    let mut tasks = Vec::new();
+    while world.healed().is_none() {
+        let request = world.context.draw(|rng| random_offline_request(rng, &tasks));
+        let number = world.issue(TENANT, request, None);
+        world.execute(number).await;
+        if let OperationOutcome::Done(ClientResponse::Tasks(created)) = world.outcome(number) {
+            tasks.extend(created);
+        }
+        let longest = if tasks.len() < offline::TASKS { PAUSE_MS / 2 } else { 2 * world.settings.pause_ms };
+        world.pause(world.context.draw(|rng| rng.between(1, longest))).await;
+    }
+}
+
+fn random_offline_request(rng: &mut SimRng, tasks: &[TaskId]) -> ClientRequest {
+    if tasks.len() < offline::TASKS {
+        return ClientRequest::Create(vec![offline::draw(rng, tasks.len())]);
+    }
+    // The first task is never changed, so that its loan is extended, and runs out in a long partition.
+    let index = 1 + rng.index(tasks.len() - 1);
+    match rng.below(12) {
+        0 | 1 => ClientRequest::Update(tasks[index], Box::new(offline::draw(rng, index))),
+        2 => ClientRequest::Pause(tasks[index]),
+        3 | 4 => ClientRequest::Run(rng.pick(tasks)),
+        _ => ClientRequest::Resume(tasks[index]),
     }
 }
 

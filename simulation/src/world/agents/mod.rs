@@ -1,9 +1,11 @@
-//! The hosts of the profile `agents`. Each runs the real agent loop, with simulated supervisors and network.
+//! The hosts of the profiles `agents` and `offline`. Each runs the real agent loop in a simulated environment.
 //!
-//! A host has one fault at a time, independently of the other hosts and of the nodes. Invariant: every fault ends
-//! when the world heals. Does not contain: HTTP, keys, or nodes as hosts.
+//! A host has one fault at a time, independently of the other hosts and of the nodes. In `offline` it is also
+//! partitioned meanwhile, so that its agent restarts with outcomes that it has not reported. Invariant: every fault
+//! ends when the world heals. Does not contain: HTTP, keys, or nodes as hosts.
 
 mod clients;
+mod clock;
 mod link;
 mod output;
 mod supervisors;
@@ -24,32 +26,37 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio_util::sync::CancellationToken;
 
+use self::clock::HostClock;
 use self::link::{Link, Partition};
 pub(super) use self::supervisors::HostSupervisors;
 use super::World;
 use super::clients::{TENANTS, caller};
 use super::process::Process;
+use crate::evidence::HostOutage;
 use crate::hosts::{HOSTS, host_name, labels_of, witness_id};
+use crate::offline;
+use crate::profile::Profile;
 
 /// The tenant of the hosts and their tasks, which has no other clients in this profile.
 const TENANT: &str = TENANTS[2];
 /// The timeout of an administrator's request, and the pause before it is repeated, in ms.
 const REQUEST_TIMEOUT_MS: u64 = 3_000;
 const RETRY_DELAY_MS: u64 = 300;
-/// The range of the time between two faults of a host, in ms.
-const FAULT_GAP_MS: (u64, u64) = (3_000, 25_000);
-/// The longest ordinary fault, in ms. It outlasts most values of `lost_after`.
-const FAULT_MAX_MS: u64 = 20_000;
-/// A fault after which the leader records the host as offline, in ms, and how many of a thousand faults are that long.
+/// A fault after which the leader records the host as offline, in ms. It outlasts every loan.
 const OUTAGE_MS: u64 = 75_000;
-const OUTAGES_PER_MILLE: u64 = 80;
 
 /// Starts the hosts and their client.
 pub(super) fn start(world: &Rc<World>) {
-    for number in 0..HOSTS {
+    let is_offline = world.settings.profile == Profile::Offline;
+    let hosts = if is_offline { offline::HOSTS } else { HOSTS };
+    for number in 0..hosts {
         spawn_local(run_host(world.clone(), number));
     }
-    spawn_local(clients::operate(world.clone()));
+    if is_offline {
+        spawn_local(clients::operate_offline(world.clone()));
+    } else {
+        spawn_local(clients::operate(world.clone()));
+    }
 }
 
 fn administrator() -> Caller {
@@ -97,17 +104,22 @@ async fn run_host(world: Rc<World>, number: u64) {
     let (link, port) = Link::open(&world, id);
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
-    let slots = world.context.draw(|rng| rng.pick(&[3, 6, 20]));
+    let is_offline = world.settings.profile == Profile::Offline;
+    let slots = if is_offline { offline::SLOTS } else { world.context.draw(|rng| rng.pick(&[3, 6, 20])) };
     let (_, report) = watch::channel(AgentReport { slots, offers, facts: Labels::new() });
     let dependencies = AgentDependencies {
         cluster: Arc::new(port),
         supervisors: Arc::new(supervisors.clone()),
+        ledger: Arc::new(supervisors.clone()),
+        clock: Arc::new(HostClock::new(&world.context, offline::clock_offset_ms(number))),
         entropy: Arc::new(world.context.clone()),
         report,
     };
     let host = AgentHost { world, number, supervisors, link, dependencies };
-    loop {
-        host.run_agent().await;
+    if is_offline {
+        futures::future::join(host.run_agents(&AGENT_FAULTS), host.run_partitions()).await;
+    } else {
+        host.run_agents(&ALL_FAULTS).await;
     }
 }
 
@@ -134,6 +146,8 @@ enum HostFault {
     Reboot,
 }
 
+/// The number of partitions at the start of [`FAULTS`].
+const PARTITION_KINDS: usize = 3;
 const FAULTS: [HostFault; 9] = [
     HostFault::Partition(Partition::Refused),
     HostFault::Partition(Partition::Silent),
@@ -146,9 +160,50 @@ const FAULTS: [HostFault; 9] = [
     HostFault::Reboot,
 ];
 
+/// A series of faults of one host.
+struct FaultMix {
+    faults: &'static [HostFault],
+    /// The range of the time between two faults, in ms.
+    gap_ms: (u64, u64),
+    /// The longest ordinary fault, in ms.
+    longest_ms: u64,
+    /// How many of a thousand faults last for [`OUTAGE_MS`].
+    outages_per_mille: u64,
+}
+
+/// The faults of the profile `agents`. The longest outlast most values of `lost_after`.
+const ALL_FAULTS: FaultMix =
+    FaultMix { faults: &FAULTS, gap_ms: (3_000, 25_000), longest_ms: 20_000, outages_per_mille: 80 };
+/// The two series of the profile `offline`. Faults of the agent are short, so that several fit into a partition.
+const PARTITIONS: FaultMix = FaultMix { faults: FAULTS.split_at(PARTITION_KINDS).0, ..ALL_FAULTS };
+const AGENT_FAULTS: FaultMix = FaultMix {
+    faults: FAULTS.split_at(PARTITION_KINDS).1,
+    gap_ms: (3_000, 15_000),
+    longest_ms: 8_000,
+    outages_per_mille: 0,
+};
+
 impl AgentHost {
+    async fn run_agents(&self, mix: &FaultMix) {
+        loop {
+            self.run_agent(mix).await;
+        }
+    }
+
+    async fn run_partitions(&self) {
+        while let (HostFault::Partition(partition), span_ms) = self.next_fault(&PARTITIONS).await {
+            self.partition(partition, span_ms).await;
+        }
+    }
+
+    async fn partition(&self, partition: Partition, span_ms: u64) {
+        self.link.partition.set(Some(partition));
+        self.endure(span_ms).await;
+        self.link.partition.set(None);
+    }
+
     /// Runs one process of the agent under faults. Returns when the next one must start.
-    async fn run_agent(&self) {
+    async fn run_agent(&self, mix: &FaultMix) {
         let stop = CancellationToken::new();
         let (world, running) = (self.world.clone(), agent::run(self.dependencies.clone(), stop.clone()));
         let process = Process::start(async move {
@@ -157,13 +212,9 @@ impl AgentHost {
             }
         });
         loop {
-            let (fault, span_ms) = self.next_fault().await;
+            let (fault, span_ms) = self.next_fault(mix).await;
             match fault {
-                HostFault::Partition(partition) => {
-                    self.link.partition.set(Some(partition));
-                    self.endure(span_ms).await;
-                    self.link.partition.set(None);
-                }
+                HostFault::Partition(partition) => self.partition(partition, span_ms).await,
                 HostFault::Pause => {
                     process.freeze();
                     self.endure(span_ms).await;
@@ -191,21 +242,27 @@ impl AgentHost {
     }
 
     /// Waits for the next fault, and returns it with its duration in ms. None comes after the world has healed.
-    async fn next_fault(&self) -> (HostFault, u64) {
+    async fn next_fault(&self, mix: &FaultMix) -> (HostFault, u64) {
         let (context, number) = (&self.world.context, self.number);
-        self.world.pause(context.draw(|rng| rng.between(FAULT_GAP_MS.0, FAULT_GAP_MS.1))).await;
+        self.world.pause(context.draw(|rng| rng.between(mix.gap_ms.0, mix.gap_ms.1))).await;
         if self.world.healed().is_some() {
             return std::future::pending().await;
         }
         let (index, span_ms) = context.draw(|rng| {
             let span_ms =
-                if rng.per_mille(OUTAGES_PER_MILLE) { OUTAGE_MS } else { rng.between(1, FAULT_MAX_MS) };
-            (rng.index(FAULTS.len()), span_ms)
+                if rng.per_mille(mix.outages_per_mille) { OUTAGE_MS } else { rng.between(1, mix.longest_ms) };
+            (rng.index(mix.faults.len()), span_ms)
         });
-        let fault = FAULTS[index];
+        let fault = mix.faults[index];
         context.note(&[70, number, index as u64, span_ms], || {
             format!("host {number}: {fault:?} for {span_ms} ms")
         });
+        if !matches!(fault, HostFault::Drain) {
+            let (host, from) = (witness_id(number), context.now());
+            let until = self.world.settings.active_ms.min(from + span_ms);
+            let is_partition = matches!(fault, HostFault::Partition(_));
+            self.world.host_outages.borrow_mut().push(HostOutage { host, from, until, is_partition });
+        }
         (fault, span_ms)
     }
 

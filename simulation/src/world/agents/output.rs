@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// The number of hosts that still have an attempt in their journal.
+    /// The number of hosts that still have an attempt or a loan on their disk.
     pub(in crate::world) fn busy_hosts(&self) -> usize {
         self.agent_hosts.borrow().iter().filter(|host| !host.is_empty()).count()
     }
@@ -71,8 +71,8 @@ impl World {
         let (mut numbers, mut nodes, mut finished) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for record in ledger.records() {
             match &record.event {
-                Event::TaskStarted { execution, attempt, .. } => {
-                    numbers.insert((*execution, record.header.sequence), *attempt);
+                Event::TaskStarted { execution, attempt, holder, .. } => {
+                    numbers.insert((*execution, holder.token(record.header.sequence)), *attempt);
                 }
                 Event::Agent(AgentEvent::OutputStored { execution, token, node, .. }, _) => {
                     nodes.insert((*execution, *token), *node);

@@ -1,14 +1,14 @@
-//! A simulated host's journal and supervisors. Both outlive its agent.
+//! A simulated host's journal, ledger and supervisors. All outlive its agent.
 //!
 //! Invariants: an attempt ends at its deadline or timeout, whatever the agent does. A reboot ends every running
-//! attempt as lost, and keeps the journal. Does not contain: artifacts.
+//! attempt as lost, and keeps the journal and the ledger. Does not contain: artifacts.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::agent::{LocalAttempt, Supervisors};
+use escapement_actors::agent::{Ledger, LocalAttempt, Supervisors};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
@@ -16,7 +16,7 @@ use escapement_domain::agent::protocol::{
 use escapement_domain::codec;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_domain::identifier::{NodeId, TaskId, TenantId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -42,10 +42,10 @@ const UPLOAD_CHUNKS_MAX: usize = 16;
 
 /// The text of an attempt's chunk. No two chunks have the same.
 pub(super) fn chunk_text(id: AttemptId, number: u64) -> String {
-    format!("{}/{number}\n", id.1)
+    format!("{}/{}/{number}\n", id.0, id.1)
 }
 
-/// The attempts of one host. Clones share them.
+/// The attempts and loans of one host. Clones share them.
 #[derive(Clone)]
 pub(in crate::world) struct HostSupervisors {
     context: SimContext,
@@ -63,6 +63,7 @@ struct Journal {
     entries: BTreeMap<AttemptId, Entry>,
     /// How many chunks each attempt wrote, including forgotten attempts.
     written: BTreeMap<AttemptId, u64>,
+    ledger: BTreeMap<TaskId, Vec<u8>>,
 }
 
 struct Entry {
@@ -87,9 +88,10 @@ impl HostSupervisors {
         self.disk.lock().written.get(&id).copied()
     }
 
-    /// Whether the journal is empty.
+    /// Whether the journal and the ledger are empty.
     pub(super) fn is_empty(&self) -> bool {
-        self.disk.lock().entries.is_empty()
+        let disk = self.disk.lock();
+        disk.entries.is_empty() && disk.ledger.is_empty()
     }
 
     /// Ends every running attempt as lost, and restarts the clock.
@@ -178,6 +180,22 @@ impl HostSupervisors {
         };
         self.write(id);
         self.finish(id, how, outcome);
+    }
+}
+
+impl Ledger for HostSupervisors {
+    fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
+        self.disk.lock().ledger.iter().map(|(task, entry)| (*task, Ok(entry.clone()))).collect()
+    }
+
+    fn store(&self, task: TaskId, entry: &[u8]) -> io::Result<()> {
+        self.disk.lock().ledger.insert(task, entry.to_vec());
+        Ok(())
+    }
+
+    fn remove(&self, task: TaskId) -> io::Result<()> {
+        self.disk.lock().ledger.remove(&task);
+        Ok(())
     }
 }
 
