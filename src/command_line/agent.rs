@@ -174,10 +174,11 @@ fn listed(labels: &BTreeMap<String, String>) -> String {
     if labels.is_empty() { "-".into() } else { pairs(labels).join(", ") }
 }
 
-/// The condition, which would otherwise hide that a drained agent is offline.
+/// The condition, which would otherwise hide that a drained agent is offline, or that an agent has stopped.
 fn condition(agent: &Agent) -> String {
     match agent.condition.as_str() {
         "drained" if !agent.online => "drained, offline".into(),
+        "online" if agent.slots == 0 => "stopped".into(),
         other => other.into(),
     }
 }
@@ -217,7 +218,11 @@ fn table(agents: &[Agent], zone: Zone) -> String {
         table.row([
             agent.name.clone(),
             condition(agent),
-            format!("{}/{}", agent.running, agent.slots),
+            if agent.slots == 0 {
+                agent.running.to_string()
+            } else {
+                format!("{}/{}", agent.running, agent.slots)
+            },
             listed(&agent.labels),
             short_time(&agent.changed_at, zone),
         ]);

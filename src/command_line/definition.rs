@@ -100,6 +100,10 @@ pub(super) struct DefinitionOptions {
     /// --on and --on-each]
     #[arg(long, value_name = "DURATION", help_heading = "Where it runs")]
     lost_after: Option<String>,
+    /// How long the one agent named by --on keeps to the schedule without the cluster, from 1m to 31d; `none`
+    /// removes it
+    #[arg(long, value_name = "DURATION", help_heading = "Where it runs")]
+    offline: Option<String>,
     /// Maximum number of attempts, including the first
     #[arg(long, value_name = "NUMBER")]
     retry: Option<u32>,
@@ -239,10 +243,12 @@ impl DefinitionOptions {
         } else if self.hosts.is_given() {
             task.0.remove("hosts");
         }
-        match self.lost_after.as_deref() {
-            Some("none") => drop(task.0.remove("lost_after")),
-            Some(span) => task.set("lost_after", &span),
-            None => {}
+        for (name, span) in [("lost_after", &self.lost_after), ("offline", &self.offline)] {
+            match span.as_deref() {
+                Some("none") => drop(task.0.remove(name)),
+                Some(span) => task.set(name, &span),
+                None => {}
+            }
         }
         Ok(())
     }
@@ -535,6 +541,13 @@ mod tests {
                 changed("lost_after", &json!("5s"), &["--lost-after", typed]).expect("accepted"),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn offline_is_changed_and_removed() {
+        for (typed, expected) in [("2h", json!("2h")), ("none", Value::Null)] {
+            assert_eq!(changed("offline", &json!("1h"), &["--offline", typed]).expect("accepted"), expected);
         }
     }
 

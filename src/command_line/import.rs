@@ -34,6 +34,7 @@ const CRONTAB_EXAMPLES: &str = "Examples:
   escapement import crontab /etc/crontab --apply
   escapement import crontab /etc/cron.d --timezone Europe/Berlin --strict
   escapement import crontab /etc --host web-1 --apply        the jobs run on the agent web-1
+  escapement import crontab /etc --host web-1 --offline 24h  and keep running for a day without the cluster
   escapement import crontab /etc --prefix web1- --label host=web1     all of cron's files in /etc
 
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
@@ -58,6 +59,9 @@ pub(super) enum ImportCommand {
         /// Run the jobs on the agent with this name, which also goes before every task's name
         #[arg(long, value_name = "NAME")]
         host: Option<String>,
+        /// With --host, how long the agent keeps to the schedules without the cluster, such as 24h
+        #[arg(long, value_name = "DURATION", requires = "host")]
+        offline: Option<String>,
     },
     /// Import systemd timers, with their services
     Systemd(Source),
@@ -113,6 +117,14 @@ impl ImportCommand {
     fn host(&self) -> Option<&str> {
         match self {
             Self::Crontab { host, .. } => host.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// How long the agent runs the imported jobs without the cluster.
+    fn offline(&self) -> Option<&str> {
+        match self {
+            Self::Crontab { offline, .. } => offline.as_deref(),
             _ => None,
         }
     }
@@ -174,7 +186,7 @@ impl ImportCommand {
         // A later import recognizes its tasks by their prefix, so equal jobs of different hosts stay apart.
         let host_prefix = self.host().map(|host| format!("{host}-")).unwrap_or_default();
         let prefix = &format!("{}{host_prefix}", source.prefix.as_deref().unwrap_or_default());
-        source.check_options(zone, prefix, self.host())?;
+        source.check_options(zone, prefix, self.host(), self.offline())?;
         let mut conversion = self.convert(zone)?;
         conversion.add_prefix(prefix);
         for task in &mut conversion.tasks {
@@ -182,6 +194,9 @@ impl ImportCommand {
             bind_to(self.host(), &mut task.definition);
         }
         conversion.remove_invalid(system::now());
+        if let Some(span) = self.offline() {
+            conversion.add_offline(span, system::now());
+        }
         if !source.apply {
             conversion.check_predecessors(None);
         }
@@ -255,7 +270,13 @@ impl Source {
     }
 
     /// Rejects options that would invalidate every task, with one error instead of a note for each job.
-    fn check_options(&self, zone: &str, prefix: &str, host: Option<&str>) -> Result<(), Failure> {
+    fn check_options(
+        &self,
+        zone: &str,
+        prefix: &str,
+        host: Option<&str>,
+        offline: Option<&str>,
+    ) -> Result<(), Failure> {
         let mut task = json!({
             "name": format!("{prefix}job"),
             "trigger": { "type": "cron", "expression": "@daily", "timezone": zone },
@@ -263,8 +284,9 @@ impl Source {
         });
         self.add_labels(&mut task);
         bind_to(host, &mut task);
+        task["offline"] = json!(offline);
         validate_task(&task, system::now()).map_err(|reason| {
-            let reason = reason.replace("/hosts/names/0:", "--host:");
+            let reason = reason.replace("/hosts/names/0:", "--host:").replace("/offline:", "--offline:");
             let reason = reason.replace("/trigger/timezone:", "--timezone:").replace("/name:", "--prefix:");
             Failure::stopped(visible(&reason.replace("/labels/", "--label ").replace("/labels:", "--label:")))
         })

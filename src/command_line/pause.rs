@@ -10,6 +10,7 @@ use super::failure::Failure;
 use super::screen::{Screen, short_time};
 use super::task::changed;
 use super::task_selection::{TaskOperation, TaskSelection};
+use super::task_view::recall_notice;
 use super::time_input::parse_upcoming;
 use super::zone::Zone;
 
@@ -44,5 +45,6 @@ impl PauseOptions {
 pub(super) fn paused(task: &Task, zone: Zone) -> String {
     let Some(until) = &task.paused_until else { return changed("paused", task, zone) };
     let until = short_time(until, zone);
-    format!("paused task {} ({}) until {until} ({})\n", task.id, task.definition.name, zone.name())
+    let notice = recall_notice(task, zone);
+    format!("paused task {} ({}) until {until} ({})\n{notice}", task.id, task.definition.name, zone.name())
 }

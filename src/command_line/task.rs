@@ -28,7 +28,7 @@ use super::task_creation::CreateOptions;
 use super::task_ref::TaskRef;
 use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
-use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, sheet, table};
+use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table};
 use super::zone::Zone;
 use super::{explanation, parse_instant, ping, value_name};
 
@@ -332,7 +332,8 @@ pub(super) fn changed(what: &str, task: &Task, zone: Zone) -> String {
         (Some(next), None) => format!("fires next at {} ({})", short_time(next, zone), zone.name()),
         (None, _) => "not scheduled".into(),
     };
-    format!("{what} task {} ({}), version {}, {next}\n", task.id, task.definition.name, task.version)
+    let notice = recall_notice(task, zone);
+    format!("{what} task {} ({}), version {}, {next}\n{notice}", task.id, task.definition.name, task.version)
 }
 
 impl ListOptions {

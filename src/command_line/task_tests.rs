@@ -45,6 +45,19 @@ fn a_change_is_reported_in_one_line() {
 }
 
 #[test]
+fn a_recalled_loan_is_shown_and_follows_the_confirmation_of_a_change() {
+    let loan =
+        json!({ "host": "db-1", "until": "2026-03-02T01:00:00.000Z", "unreported": 2, "recalled": true });
+    let task: Task = fixtures::task(json!({ "offline": "1d", "loan": loan }));
+    let sheet = sheet(&task, &Names::default(), None, UTC);
+    assert!(
+        sheet.contains("held by db-1 until 2026-03-02 01:00:00, 2 due and not reported, recalled\n"),
+        "{sheet}"
+    );
+    assert!(changed("paused", &task, UTC).contains("\nthis takes effect when db-1 has returned its loan"));
+}
+
+#[test]
 fn kinds_and_states_are_spelt_as_the_api_spells_them() {
     assert_eq!(value_name(&Kind::TestExecution), "test_execution");
     assert_eq!(value_name(&State::Finished), "finished");

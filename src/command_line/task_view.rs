@@ -6,6 +6,7 @@ use escapement_documents::tasks::minimal_fields;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
+use escapement_responses::tasks::task::TaskLoan;
 use serde_json::json;
 
 use super::client::{Client, Request};
@@ -119,6 +120,25 @@ fn trigger(trigger: &TriggerFields, names: &Names) -> String {
     }
 }
 
+/// Summarizes a task's loan.
+fn loan(loan: &TaskLoan, zone: Zone) -> String {
+    let mut parts = vec![format!("held by {} until {}", loan.host, short_time(&loan.until, zone))];
+    parts.extend((loan.unreported > 0).then(|| format!("{} due and not reported", loan.unreported)));
+    parts.extend(loan.recalled.then(|| "recalled".to_owned()));
+    parts.join(", ")
+}
+
+/// The line that follows the confirmation of a change while the task's loan is recalled; otherwise empty.
+pub(super) fn recall_notice(task: &Task, zone: Zone) -> String {
+    let Some(loan) = task.loan.as_ref().filter(|loan| loan.recalled) else { return String::new() };
+    format!(
+        "this takes effect when {} has returned its loan: at once if it is connected, and at {} ({}) at the latest\n",
+        loan.host,
+        short_time(&loan.until, zone),
+        zone.name()
+    )
+}
+
 /// One task, a line for each field that is set.
 pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone: Zone) -> String {
     let definition = &task.definition;
@@ -154,6 +174,9 @@ pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     let minimal = minimal_fields(&json!({ "hosts": definition.hosts }), &json!({ "hosts": null }));
     sheet.line("hosts", or_empty(&minimal.get("hosts")));
     sheet.line("lost after", or_empty(&definition.lost_after));
+    sheet.line("offline", or_empty(&definition.offline));
+    sheet.line("loan", or_empty(&task.loan.as_ref().map(|it| loan(it, zone))));
+    sheet.line("not lent because", or_empty(&task.no_loan_reason));
     sheet.line("timeout", &definition.timeout);
     sheet.line("deadline", or_empty(&definition.deadline));
     sheet.line("retry", json_text(&definition.retry));

@@ -40,6 +40,21 @@ fn an_unreadable_file_stops_only_a_strict_import() {
 }
 
 #[test]
+fn offline_needs_a_host_and_reaches_every_job() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("jobs");
+    fs::write(&path, "0 2 * * * /bin/true\n").expect("written");
+    let path = path.to_str().expect("UTF-8");
+    let import =
+        |options: &[&str]| escapement(&[&["-o", "json", "import", "crontab", path], options].concat());
+
+    let imported = import(&["--host", "web-1", "--offline", "2h"]).expect(0);
+    assert_eq!(imported.json()["tasks"][0]["offline"], "2h");
+    assert!(import(&["--offline", "2h"]).expect(2).err.contains("--host"));
+    assert!(import(&["--host", "web-1", "--offline", "1s"]).expect(1).err.contains("--offline"));
+}
+
+#[test]
 fn a_cron_job_of_the_first_release_is_updated_and_not_duplicated() {
     let development = Development::start();
     let api = development.api();

@@ -41,6 +41,7 @@ pub struct TaskFields {
     pub inputs: BTreeMap<String, String>,
     pub hosts: Option<Value>,
     pub lost_after: Option<String>,
+    pub offline: Option<String>,
     pub timeout: String,
     pub queue_timeout: Option<String>,
     pub deadline: Option<String>,

@@ -39,6 +39,22 @@ impl Conversion {
         self.remove_successors(removed);
     }
 
+    /// Gives each valid task the field `offline`. A task that cannot have it is reported, and stays as it is.
+    pub fn add_offline(&mut self, span: &str, now: Timestamp) {
+        for mut task in mem::take(&mut self.tasks) {
+            let mut changed = task.definition.clone();
+            changed["offline"] = span.into();
+            match validate_task(&changed, now) {
+                Ok(()) => task.definition = changed,
+                Err(reason) => {
+                    let text = format!("`{}` is imported without `offline`: {reason}", name(&changed));
+                    self.not_converted(&task.at, text);
+                }
+            }
+            self.tasks.push(task);
+        }
+    }
+
     /// Reports each task whose predecessor is neither imported nor in the cluster, and leaves it out. Without
     /// the cluster's tasks, it is kept, because the predecessor may exist.
     pub fn check_predecessors(&mut self, present: Option<&[Value]>) {

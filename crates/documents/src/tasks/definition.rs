@@ -22,6 +22,7 @@ use utoipa::ToSchema;
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
 use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
+use super::offline::{self, OFFLINE_RANGE};
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::trigger::{self, Trigger};
@@ -64,6 +65,9 @@ request_body! {
         /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
         /// attempt outlive the restart of its node. Default: `10m` with `hosts`.
         lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
+        /// How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
+        /// must name exactly that agent. Default: it starts nothing without the cluster.
+        offline: Option<Span> as Option<String> = optional(read::span(OFFLINE_RANGE)),
         /// How long one attempt may take. Default: `5m`.
         timeout: Span as String = optional(read::span(Span(1)..=TIMEOUT_MAX)) or Definition::TIMEOUT,
         /// How long an execution may take in total, from its fire to its end. Default: unlimited.
@@ -137,6 +141,7 @@ impl TaskDefinition {
             inputs: definition.inputs,
             hosts: definition.hosts,
             lost_after: definition.lost_after,
+            offline: definition.offline,
             timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
@@ -171,6 +176,7 @@ impl TaskDefinition {
             inputs: self.inputs,
             hosts: self.hosts,
             lost_after: self.lost_after,
+            offline: self.offline,
             timeout: self.timeout,
             execution_timeout: self.execution_timeout,
             queue_timeout: self.queue_timeout,
@@ -231,6 +237,7 @@ pub(super) fn read(
         super::predecessors::resolve_inputs(&mut definition, field, task_names, errors);
         super::step_references::check(&mut definition, field, task_names, errors);
         hosts::check(&definition, field, errors);
+        offline::check(&definition, field, errors);
         parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);

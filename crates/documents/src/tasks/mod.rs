@@ -15,6 +15,7 @@ mod http_call;
 mod inputs;
 mod minimal;
 mod names;
+mod offline;
 mod overlap_warning;
 mod parameter_commands;
 mod parameter_references;
@@ -69,7 +70,7 @@ use escapement_executor::ProcessRules;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 12] = [
+pub(crate) const READ_ONLY: [&str; 14] = [
     "id",
     "tenant",
     "owner",
@@ -81,6 +82,8 @@ pub(crate) const READ_ONLY: [&str; 12] = [
     "updated_at",
     "next_fire_at",
     "last_execution",
+    "loan",
+    "no_loan_reason",
     "warnings",
 ];
 

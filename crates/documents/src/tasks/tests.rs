@@ -3,6 +3,7 @@
 mod containers;
 mod events;
 mod hosts;
+mod offline;
 mod parameters;
 mod programs;
 mod workflows;

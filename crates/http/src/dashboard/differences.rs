@@ -42,6 +42,7 @@ const FIELD_LABELS: [(&str, &str); 32] = [
     ("/hosts/if_offline", "If a host is offline"),
     ("/hosts/wait", "Wait for a host"),
     ("/lost_after", "Lost after"),
+    ("/offline", "Runs offline for"),
     ("/labels/", "Label "),
     ("/resources/", "Share of pool "),
 ];

@@ -12,7 +12,7 @@ use super::frame::{Frame, Page, Visitor, encoded, see_other};
 const HOSTS_PER_PAGE: usize = 200;
 /// Running attempts of one host that are linked.
 const ATTEMPTS_LINKED: usize = 3;
-const CONDITIONS: [&str; 4] = ["online", "offline", "drained", "revoked"];
+const CONDITIONS: [&str; 5] = ["online", "stopped", "offline", "drained", "revoked"];
 
 #[derive(Template)]
 #[template(path = "hosts.html", config = "src/dashboard/askama.toml")]
@@ -50,6 +50,8 @@ fn condition(view: &AgentView) -> &'static str {
         "revoked"
     } else if view.is_drained {
         "drained"
+    } else if view.agent.is_online && view.agent.report.slots == 0 {
+        "stopped"
     } else if view.agent.is_online {
         "online"
     } else {

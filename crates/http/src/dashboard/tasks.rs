@@ -85,6 +85,7 @@ struct TaskPage {
     name: String,
     description: String,
     deadline: String,
+    loan: String,
     icon: Option<StatusIcon>,
     state: String,
     schedule: String,
@@ -321,6 +322,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         explanation: explained.instant.map_or_else(String::new, |instant| instant.explanation),
         is_paused: task.state == TaskState::Paused,
         deadline: deadline_sentence(&task.definition),
+        loan: loan_sentences(&task, visitor.zone),
         description: task.definition.description,
         name: task.definition.name,
     };
@@ -370,6 +372,23 @@ pub(super) async fn resume(visitor: Visitor) -> Page {
     let id = visitor.call.task()?;
     visitor.call.service.task_service().resume_task(&visitor.caller, id).await?;
     Ok(back(id))
+}
+
+/// Describes a task's loan, and why nothing can be lent; empty without `offline` and a loan.
+fn loan_sentences(task: &TaskView, zone: Zone) -> String {
+    let mut sentences = Vec::new();
+    if let Some(loan) = &task.loan {
+        sentences.push(format!("Occurrences are lent to {} until {}.", loan.host, zone.day(loan.until).full));
+        if loan.unreported > 0 {
+            let due = counted(loan.unreported, "due occurrence", "due occurrences");
+            sentences.push(format!("It has not reported {due}."));
+        }
+        if loan.is_recalled {
+            sentences.push("The loan is recalled: changes take effect when the host has returned it.".into());
+        }
+    }
+    sentences.extend(task.no_loan_reason.iter().map(|reason| format!("Nothing can be lent: {reason}.")));
+    sentences.join(" ")
 }
 
 /// Describes a task's deadline; empty if it has none.

@@ -22,6 +22,7 @@ mod matrix;
 mod middleware;
 mod notifications;
 mod occurrences;
+mod offline;
 mod openapi;
 mod pings;
 mod proxy;

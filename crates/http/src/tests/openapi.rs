@@ -62,9 +62,9 @@ async fn a_task_has_the_fields_that_are_described() {
         schemas["Task"]["properties"].as_object().expect("properties").keys().collect();
     let task = api.create(super::manual("one")).await;
     let mut answered: BTreeSet<&String> = task.as_object().expect("an object").keys().collect();
-    // The field is omitted if there are no warnings.
-    let warnings = "warnings".to_owned();
-    assert!(answered.insert(&warnings));
+    // These fields are omitted if they are empty.
+    let omitted = ["warnings", "loan", "no_loan_reason"].map(str::to_owned);
+    assert!(omitted.iter().all(|name| answered.insert(name)));
     assert_eq!(described, answered);
     api.create(task.clone()).await;
     assert_eq!(definition["required"], json!(["name", "trigger", "action"]));

@@ -46,6 +46,7 @@ async fn a_task_is_returned_in_the_documented_shape() {
     // More fields would exceed the recursion limit of `json!`.
     expected["hosts"] = json!(null);
     expected["lost_after"] = json!(null);
+    expected["offline"] = json!(null);
     assert_eq!(task, expected);
     assert_eq!(api.get(&path_of(&task)).await.expect(200), expected);
     assert!(text(&task, "id").parse::<uuid::Uuid>().is_ok_and(|id| id.get_version_num() == 7));

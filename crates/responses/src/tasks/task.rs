@@ -4,6 +4,7 @@ use escapement_documents::tasks::{Kind, TaskDefinition};
 use escapement_domain::task::state::LastExecution as DomainLastExecution;
 use escapement_domain::words::Words as _;
 use escapement_formats::string_enum;
+use escapement_service::tasks::view::LoanView;
 use escapement_service::{PlannedChange, PlannedTask, TaskView, Upcoming};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -45,9 +46,28 @@ pub struct Task<Definition = TaskDefinition> {
     /// The execution that ended or was skipped last.
     #[schema(required = true)]
     pub last_execution: Option<LastExecution>,
+    /// Present while occurrences are lent to the task's host, which starts them without the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loan: Option<TaskLoan>,
+    /// Present if the task has `offline` but nothing can be lent to its host: the reason.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_loan_reason: Option<String>,
     /// In responses to a create or update: warnings about input that was accepted but is probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// The occurrences of a task with `offline` that its host starts without the cluster.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct TaskLoan {
+    /// The agent that holds the loan.
+    pub host: String,
+    /// The end of the loan.
+    pub until: String,
+    /// The number of lent occurrences that are due, and that the host has not reported.
+    pub unreported: u32,
+    /// Whether the host must return the loan. A change or a pause of the task takes effect when it has.
+    pub recalled: bool,
 }
 
 /// The planned effect of writing a task by name.
@@ -124,7 +144,20 @@ impl From<TaskView> for Task {
             updated_at: task.updated_at.to_string(),
             next_fire_at: task.next_fire_at.map(|instant| instant.to_string()),
             last_execution: task.last_execution.map(LastExecution::from),
+            loan: task.loan.map(TaskLoan::from),
+            no_loan_reason: task.no_loan_reason,
             warnings: task.warnings,
+        }
+    }
+}
+
+impl From<LoanView> for TaskLoan {
+    fn from(loan: LoanView) -> Self {
+        Self {
+            host: loan.host.to_string(),
+            until: loan.until.to_string(),
+            unreported: u32::try_from(loan.unreported).unwrap_or(u32::MAX),
+            recalled: loan.is_recalled,
         }
     }
 }

@@ -119,6 +119,12 @@ impl TaskService<'_> {
             let found = self.secret_service().warnings(caller, definition).into_iter();
             warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
         }
+        for (_, change) in &changes.items {
+            if let TaskChangeRequest::Update { task, definition, .. } = change {
+                let found = self.recall_warning(caller, *task);
+                warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
+            }
+        }
         let changed = if changes.items.is_empty() && caller.idempotency.is_none() {
             Changed::default()
         } else if is_dry {
@@ -229,7 +235,7 @@ impl TaskService<'_> {
         let overtaken = || ServiceError::Rejected(Rejection::Overtaken { since: Since });
         let (task, calendars) = self.find_task_with_calendars(caller.tenant(), id).ok_or_else(overtaken)?;
         caller.may_change(&task.owner)?;
-        let present = TaskView::of(&task, calendars, caller)?;
+        let present = self.view_of(&task, calendars, caller)?;
         if present.definition.name != name || !caller.reaches(&task) {
             return Err(overtaken());
         }

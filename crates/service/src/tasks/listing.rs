@@ -133,7 +133,7 @@ impl TaskService<'_> {
             if !calendars.is_empty() {
                 tokio::task::yield_now().await;
             }
-            items.push(TaskView::of(&task, calendars, caller)?);
+            items.push(self.view_of(&task, calendars, caller)?);
         }
         Ok(TaskPage { items, next })
     }

@@ -10,6 +10,7 @@ pub(crate) mod by_name;
 pub(crate) mod hosts;
 pub(crate) mod listing;
 pub(crate) mod manual_start;
+mod offline;
 pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;

@@ -58,6 +58,7 @@ impl TaskService<'_> {
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let purpose = if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create };
         let mut checked = self.check(caller, node, pointer, purpose, names)?;
+        self.check_offline(caller, &checked.definition, pointer)?;
         if let Err(mut errors) = self.authorize_new(caller, &mut checked.definition, pointer) {
             point_into(node, pointer, &mut errors);
             return Err(errors);
@@ -178,6 +179,11 @@ impl TaskService<'_> {
                 ServiceError::Invalid { faults: errors }
             },
         )?;
+        // A limit may be newer than the task, and applying an unchanged file must still succeed.
+        if checked.definition != present {
+            self.check_offline(caller, &checked.definition, pointer)
+                .map_err(|faults| ServiceError::Invalid { faults })?;
+        }
         Ok(checked)
     }
 
@@ -360,7 +366,7 @@ impl TaskService<'_> {
     fn view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
-        TaskView::of(&task, calendars, caller)
+        self.view_of(&task, calendars, caller)
     }
 }
 

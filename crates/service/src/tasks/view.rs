@@ -10,6 +10,8 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::{LastExecution, PauseTerms, Phase, Task};
 use escapement_domain::timestamp::Timestamp;
 
+use super::TaskService;
+pub use super::offline::LoanView;
 use super::redaction::conceal;
 use crate::caller::Caller;
 pub use escapement_domain::task::state::Phase as TaskState;
@@ -43,23 +45,28 @@ pub struct TaskView {
     pub next_fire_at: Option<Timestamp>,
     /// The execution that ended or was skipped last.
     pub last_execution: Option<LastExecution>,
+    /// Its open loan.
+    pub loan: Option<LoanView>,
+    /// Why nothing can be lent, if it has `offline`.
+    pub no_loan_reason: Option<String>,
     /// Its definition.
     pub definition: Definition,
     /// Warnings about a definition that was just written.
     pub warnings: Vec<String>,
 }
 
-impl TaskView {
+impl TaskService<'_> {
     /// Builds a caller's view of a task, masking credentials unless the caller may change it. `calendars` are
     /// the task's calendars.
     ///
     /// # Errors
     /// [`ServiceError::Broken`] if this version cannot decode the definition.
-    pub(crate) fn of(
+    pub(crate) fn view_of(
+        self,
         task: &Task,
         calendars: Vec<Arc<Calendar>>,
         caller: &Caller,
-    ) -> Result<Self, ServiceError> {
+    ) -> Result<TaskView, ServiceError> {
         let regular = calendars.is_empty() && task.activity.overrides.is_empty();
         let next_fire_at = if regular {
             task.next.filter(|_| task.phase() == Phase::Active)
@@ -70,7 +77,7 @@ impl TaskView {
         if caller.may_change(&task.owner).is_err() {
             conceal(&mut definition.action);
         }
-        Ok(Self {
+        Ok(TaskView {
             id: task.id,
             tenant: caller.tenant().into(),
             owner: task.owner.clone(),
@@ -83,6 +90,8 @@ impl TaskView {
             updated_at: task.updated_at,
             next_fire_at,
             last_execution: task.activity.last_execution,
+            loan: self.loan(task),
+            no_loan_reason: self.no_loan_reason(task),
             definition,
             warnings: Vec::new(),
         })
