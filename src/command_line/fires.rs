@@ -3,6 +3,8 @@
 //!
 //! Does not contain: classifying occurrences, which is in the `audit` module.
 
+use std::collections::BTreeMap;
+
 use escapement_audit::Archive;
 use escapement_audit::fires::{Fire, FiresOptions, Range, Totals, archived_fires};
 use escapement_domain::identifier::TaskId;
@@ -73,7 +75,7 @@ impl FireReconciliation {
         })
     }
 
-    /// Prints the reconciliation. Fails if any occurrence was missed, or a host has no outcome or two.
+    /// Prints the reconciliation. Fails if any occurrence was missed or has two outcomes, or a host has no outcome or two.
     pub(super) fn show(self, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match screen.output {
             Output::Json => {
@@ -94,7 +96,15 @@ impl FireReconciliation {
                 "the log records no outcome, or more than one, for some hosts: see `missing` and `duplicate`",
             );
         }
-        if self.totals.missed == 0 && !has_discrepancy { Ok(()) } else { Err(Failure::Reported) }
+        let has_duplicate = self.items.iter().any(|fire| fire.reason.as_deref() == Some("duplicate"));
+        if has_duplicate {
+            note("the log records more than one outcome for some lent occurrences: see `duplicate`");
+        }
+        if self.totals.missed == 0 && !has_discrepancy && !has_duplicate {
+            Ok(())
+        } else {
+            Err(Failure::Reported)
+        }
     }
 
     fn table(&self) -> String {
@@ -121,9 +131,22 @@ impl FireReconciliation {
         let listed = if table.is_empty() { String::new() } else { format!("{table}\n") };
         let steps =
             self.items.iter().flat_map(|fire| fire.hosts.iter().map(move |step| hosts_text(fire, step)));
-        let hosts: String = steps.collect();
+        let hosts: String = steps.chain(self.unreported_lines()).collect();
         let gap = if hosts.is_empty() { "" } else { "\n" };
         format!("{listed}{hosts}{gap}{totals}; as of {}\n", self.as_of)
+    }
+
+    /// A line for each host with lent occurrences that are due and not reported.
+    fn unreported_lines(&self) -> Vec<String> {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        // Timestamps have a fixed width, so their text sorts by time.
+        let due = self.items.iter().filter(|fire| fire.status == "pending" && fire.at <= self.as_of);
+        for host in due.filter_map(|fire| fire.lent_to.as_deref()) {
+            *counts.entry(host).or_default() += 1;
+        }
+        let line =
+            |(host, count)| visible(&format!("waiting for host {host}: {count} due and not reported")) + "\n";
+        counts.into_iter().map(line).collect()
     }
 }
 
@@ -191,6 +214,18 @@ mod tests {
             assert!(text.contains(&expected), "{text}");
             assert_eq!(succeeded, !is_discrepancy);
         }
+    }
+
+    #[test]
+    fn hosts_that_have_not_reported_due_occurrences_are_named() {
+        let lent = |at: &str| {
+            read(
+                json!({ "tenant": "acme", "at": at, "task_id": "t", "status": "pending", "lent_to": "edge-1" }),
+            )
+        };
+        let items = vec![lent("2026-03-01T02:00:00.000Z"), lent("2026-03-01T04:00:00.000Z")];
+        let (text, succeeded) = show(FireReconciliation { items, ..reconciliation(0) }, Output::Table);
+        assert!(succeeded && text.contains("waiting for host edge-1: 1 due and not reported\n"), "{text}");
     }
 
     #[test]

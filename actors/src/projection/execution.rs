@@ -1,7 +1,8 @@
 //! The history of one execution: a row folded from its tenant's records.
 //!
 //! The execution's timestamps come from the leader, so they are ordered regardless of the workers' clocks.
-//! The timestamps of finished attempts come from the worker.
+//! The timestamps of finished attempts come from the worker, and so do those of a lent occurrence, whose records
+//! may be written hours later.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use escapement_domain::workflow::WorkflowEvent;
 use serde::{Deserialize, Serialize};
 
 use super::attempt_worker::AttemptWorker;
+use super::lent;
 use super::workflow::WorkflowRow;
 
 /// Number of most recent attempts that a row keeps.
@@ -48,7 +50,7 @@ pub struct ExecutionRow {
     /// Its scheduled time.
     pub scheduled_at: Timestamp,
     /// When the leader queued it. This precedes the commit, whose time no replica can know. `None` if it was
-    /// skipped.
+    /// skipped. For a lent occurrence it is the start on the host, or `None` if that is unknown.
     pub fired_at: Option<Timestamp>,
     /// Estimated milliseconds by which the leader's clock was ahead of the voter majority at that time. By
     /// their clocks it fired this much earlier, or later if negative.
@@ -172,6 +174,8 @@ pub enum Reason {
     Held,
     /// It failed and is not retried.
     GivenUp(GiveUpCause),
+    /// It was lent to a host and is lost. It has no attempt if its start is unknown.
+    LostOnLoan(Since<20>),
 }
 
 impl Reason {
@@ -208,6 +212,9 @@ impl Reason {
                 "too many attempts were lost (retry.max_losses)"
             }
             Self::Lost(_) => "its worker was lost and the task is delivered at most once",
+            Self::LostOnLoan(_) => {
+                "it was lent to its host (offline), which reported no result; it may have run, so it is not repeated"
+            }
             Self::Held => "it waited for an earlier execution of the task to finish (overlap policy)",
             Self::GivenUp(cause) => cause.explanation(),
         })
@@ -310,6 +317,8 @@ impl ExecutionRow {
     /// removed.
     pub(super) fn created_by(record: &Record) -> Option<Self> {
         let header = &record.header;
+        let lent = record.event.lent();
+        let at = lent.map_or(header.at, |lent| lent.handled_at);
         match &record.event {
             Event::TaskScheduled {
                 task,
@@ -322,8 +331,8 @@ impl ExecutionRow {
                 ..
             } => {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
-                row.fired_at = Some(header.at);
-                row.clock_ahead_ms = header.ahead_ms;
+                row.fired_at = Some(at);
+                row.clock_ahead_ms = if lent.is_some() { 0 } else { header.ahead_ms };
                 row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
                 row.bind(binding.as_ref(), header);
                 Some(row)
@@ -340,7 +349,7 @@ impl ExecutionRow {
             } => {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
                 row.status = Status::Skipped;
-                row.finished_at = Some(header.at);
+                row.finished_at = Some(at);
                 row.reason = Some(Reason::Skipped(reason.clone()));
                 row.bind(binding.as_ref(), header);
                 Some(row)
@@ -405,7 +414,8 @@ impl ExecutionRow {
     /// Only rows with a binding record their requester, so that all others stay readable by older releases.
     fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
         self.binding = binding.cloned();
-        let is_recorded = binding.is_some() && !self.id.is_step() && !header.actor.is_empty();
+        let is_recorded =
+            binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
         self.requested_by = is_recorded.then(|| header.actor.clone());
     }
 
@@ -427,7 +437,8 @@ impl ExecutionRow {
                 if matches!(holder, Holder::Cluster { .. }) && self.workflow.is_none() {
                     self.workflow = Some(Box::new(WorkflowRow::new(*attempt, self.requested_by.clone())));
                 }
-                self.start(*attempt, AttemptWorker::of(holder), sequence, at);
+                let at = holder.lent().map_or(at, |lent| lent.handled_at);
+                self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence), at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
             Event::Agent(event, _) => {
@@ -463,7 +474,7 @@ impl ExecutionRow {
                 self.workflow.take_if(|workflow| !std::mem::take(&mut workflow.is_resuming));
                 self.reopen(*task_version, *attempts, at);
             }
-            _ => self.finish(&record.event, at),
+            _ => self.finish(&record.event, lent::end_time(record, self.lent_token())),
         }
     }
 
@@ -525,12 +536,19 @@ impl ExecutionRow {
             }
             Event::TaskLost { cause, .. } => {
                 self.abort_attempt(Outcome::Lost, at);
-                self.reason = Some(Reason::Lost(*cause));
+                let is_lent = self.lent_token().is_some() && self.lent_token() == cause.lost_token();
+                self.reason = Some(if is_lent { Reason::LostOnLoan(Since) } else { Reason::Lost(*cause) });
+                self.fired_at.take_if(|_| is_lent && self.attempt == 0);
                 Status::Lost
             }
             _ => return,
         };
         self.finished_at = Some(at);
+    }
+
+    /// The fencing token under which its occurrence was lent.
+    fn lent_token(&self) -> Option<u64> {
+        Some(self.binding.as_ref()?.lent.as_ref()?.token)
     }
 
     fn reopen(&mut self, task_version: u32, attempts: u32, at: Timestamp) {

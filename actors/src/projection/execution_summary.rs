@@ -76,7 +76,7 @@ pub(super) fn combine_usage(one: Usage, other: Usage) -> Usage {
 }
 
 /// Extracts the scheduled time from an execution id.
-fn instant_of(id: ExecutionId) -> Timestamp {
+pub(super) fn instant_of(id: ExecutionId) -> Timestamp {
     Timestamp(i64::try_from(id.0 >> 80).unwrap_or(i64::MAX))
 }
 

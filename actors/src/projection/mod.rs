@@ -22,6 +22,7 @@ mod execution_summary;
 mod executions;
 mod handle;
 mod intake;
+pub mod lent;
 mod listing;
 mod models;
 mod pipeline;

@@ -154,11 +154,17 @@ impl Models {
         if let Some(moved) = moved {
             statistics.record_transition(moved.before.map(|before| before.status), moved.after.status);
             self.quarters.fold(tenant, &moved, storage)?;
+            // A lent occurrence is late by its start on the host. One that is lost without a start has no lateness.
+            if let Event::TaskStarted { holder, .. } = &record.event
+                && let Some(lent) = holder.lent()
+            {
+                statistics.fired_late(lent.handled_at, lent.handled_at.since(moved.scheduled_at));
+            }
         }
         match &record.event {
             Event::TaskScheduled { execution, occurrence, scheduled_at, .. } if !execution.is_step() => {
                 statistics.fired();
-                if matches!(occurrence, Occurrence::Scheduled(_)) {
+                if matches!(occurrence, Occurrence::Scheduled(_)) && record.event.lent().is_none() {
                     let at = record.header.at;
                     statistics.fired_late(at, at.since(*scheduled_at));
                 }

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 use std::ops::Range;
 
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::LoanFact;
 use escapement_domain::codec;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -17,6 +19,7 @@ use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::execution_summary::instant_of;
 use super::handle::Projections;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -52,6 +55,18 @@ impl Summary {
             Event::TaskMissed { first, last, .. } | Event::TaskSuppressed { first, last, .. } => {
                 Self { first: *first, last: *last }
             }
+            // It may say that the outcome of a lent occurrence is unknown.
+            Event::TaskLost { execution, .. } => {
+                Self { first: instant_of(*execution), last: instant_of(*execution) }
+            }
+            Event::Agent(AgentEvent::Loan(event), _) => match &event.fact {
+                LoanFact::Lent { instants, .. } => match instants.first().zip(instants.last()) {
+                    Some((first, last)) => Self { first: *first, last: *last },
+                    None => Self::NOTHING,
+                },
+                LoanFact::Passed { .. } => Self::NOTHING,
+                LoanFact::Recalled | LoanFact::Ended { .. } => Self::EVERYTHING,
+            },
             Event::TaskUpdated { .. }
             | Event::TaskPaused { .. }
             | Event::TaskResumed { .. }
@@ -76,7 +91,7 @@ impl Summary {
     }
 }
 
-/// Whether an event settles an occurrence in the time range, or changes a schedule. Creating a task does
+/// Whether an event settles or lends an occurrence in the time range, or changes a schedule. Creating a task does
 /// neither.
 #[must_use]
 pub fn affects_range(event: &Event, instants: &Range<Timestamp>) -> bool {

@@ -1,8 +1,11 @@
 //! Events of agents and join tokens as readable JSON. The digests of keys and tokens are never included.
 
+use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::agent::{AgentEvent, AgentReport};
+use escapement_domain::event::Event;
 use serde_json::{Value, json};
 
+use super::definition::instant;
 use super::event::offered;
 
 pub(crate) fn agent_data(event: &AgentEvent) -> Value {
@@ -37,7 +40,42 @@ pub(crate) fn agent_data(event: &AgentEvent) -> Value {
             "fencing_token": token,
             "agent": name,
         }),
+        AgentEvent::Loan(event) => loan_data(event),
     }
+}
+
+fn loan_data(event: &LoanEvent) -> Value {
+    let task = event.task.to_string();
+    match &event.fact {
+        LoanFact::Lent { host, instants, until, .. } => json!({
+            "task_id": task,
+            "host": host,
+            "first": instant(instants.first().copied()),
+            "last": instant(instants.last().copied()),
+            "count": instants.len(),
+            "until": until.to_string(),
+        }),
+        LoanFact::Passed { first, last, count, next } => json!({
+            "task_id": task,
+            "first": first.to_string(),
+            "last": last.to_string(),
+            "count": count,
+            "next_fire_at": instant(*next),
+        }),
+        LoanFact::Recalled => json!({ "task_id": task }),
+        LoanFact::Ended { until, next } => {
+            json!({ "task_id": task, "until": until.to_string(), "next_fire_at": instant(*next) })
+        }
+    }
+}
+
+/// Adds the loan, if the event is the outcome or the start of a lent occurrence.
+pub(crate) fn with_loan(mut data: Value, event: &Event) -> Value {
+    if let Some(lent) = event.lent() {
+        let handled_at = lent.handled_at.to_string();
+        data["lent"] = json!({ "host": lent.host, "fencing_token": lent.token, "handled_at": handled_at });
+    }
+    data
 }
 
 fn with_report(mut data: Value, report: &AgentReport) -> Value {

@@ -12,6 +12,7 @@ use escapement_domain::legal_hold::LegalHoldEvent;
 use escapement_domain::response::{Accepted, CommandResponse};
 use serde_json::{Map, Value, json};
 
+use super::agent::{agent_data, with_loan};
 use super::alert::alert_data;
 use super::deadline::deadline_data;
 use super::definition::{calendar_json, instant, sealed_definition, sealed_text};
@@ -32,7 +33,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         | Event::TaskResumed { .. }
         | Event::TaskDeleted { .. } => definition_data(event),
         Event::TaskScheduled { .. } | Event::TaskSkipped { .. } | Event::TaskMissed { .. } => {
-            with_binding(occurrence_data(event), event)
+            with_loan(with_binding(occurrence_data(event), event), event)
         }
         Event::TaskSuppressed { .. }
         | Event::TaskOccurrenceChanged { .. }
@@ -71,7 +72,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Notification(event) => notification_data(event),
         Event::LegalHold(event) => legal_hold_data(event),
         Event::Hook(event, _) => super::hook::hook_data(event),
-        Event::Agent(event, _) => super::agent::agent_data(event),
+        Event::Agent(event, _) => agent_data(event),
         Event::Alert(event) => alert_data(event),
         Event::Tenant(event) => tenant_data(event),
         Event::Deadline(event) => deadline_data(event),
@@ -92,7 +93,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         | Event::BulkCommitted { .. }
         | Event::BulkContinued { .. }
         | Event::BulkEnded { .. } => bulk_data(event),
-        _ => with_binding(execution_data(event), event),
+        _ => with_loan(with_binding(execution_data(event), event), event),
     }
 }
 

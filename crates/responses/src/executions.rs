@@ -61,7 +61,8 @@ pub struct Execution {
     /// The scheduled time.
     pub scheduled_at: String,
     /// When the leader timestamped the fire to propose it. The commit follows after the commit latency
-    /// (metric `escapement_commit_latency_seconds`). Null if the execution was skipped.
+    /// (metric `escapement_commit_latency_seconds`). Null if the execution was skipped. For a lent occurrence it
+    /// is the start on the host, or null if that is unknown.
     #[schema(required = true)]
     pub fired_at: Option<String>,
     /// When its first attempt was granted.

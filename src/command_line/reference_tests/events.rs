@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 21] = [
+const DESCRIPTIONS: [(&str, &str); 25] = [
     ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
     ("AgentOffline", "An agent's heartbeats stopped."),
     ("AgentOnline", "An offline agent is in contact again."),
@@ -24,9 +24,22 @@ const DESCRIPTIONS: [(&str, &str); 21] = [
     ("HookReencrypted", "A hook's credentials were encrypted with another master key."),
     ("LimitDeleted", "A concurrency limit was deleted."),
     ("LimitPut", "A concurrency limit was created, or its capacity changed."),
+    (
+        "LoanEnded",
+        "A loan was returned or written off. The cluster fires the task's occurrences after `until`.",
+    ),
+    ("LoanRecalled", "A change requires the task's host to return its lent occurrences."),
     ("NotificationGivenUp", "Delivery of some messages for a batch of events was abandoned."),
     ("NotificationPassed", "A batch of events needed no message."),
     ("NotificationSent", "Every message for a batch of events was accepted."),
+    (
+        "OccurrencesLeftToHost",
+        "Scheduled times passed that the cluster does not fire, because of a loan. This is not an outcome.",
+    ),
+    (
+        "OccurrencesLent",
+        "Occurrences of a task with `offline` were lent to its host. The event's `seq` is their fencing token.",
+    ),
     ("PoolDeleted", "A pool was deleted."),
     ("PoolPut", "A pool was created, or its capacity changed."),
     ("QuotaDeleted", "The tenant's quota was deleted."),
@@ -76,7 +89,11 @@ fn delegate(definition: &str) -> &str {
     // The only struct variant that delegates is `SecurityEvent::Noted`.
     let path = between(definition, "(", ")").unwrap_or("ActivityKind");
     let path = path.split(',').next().unwrap_or(path);
-    path.rsplit("::").next().unwrap_or(path)
+    match path.rsplit("::").next().unwrap_or(path) {
+        // This struct is named by its fact.
+        "LoanEvent" => "LoanFact",
+        name => name,
+    }
 }
 
 /// Adds the types that an enum's `name` returns, and those of the enums that it delegates to.

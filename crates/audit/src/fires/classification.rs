@@ -12,7 +12,7 @@ use super::timeline::{Cause, ManualOverride, MovedRun, Outcome, Scope, TaskTimel
 use super::{Fire, FireReason, FireStatus, ON_TIME, Range, Settled};
 
 /// An occurrence's status, its reason, and the event that settled it.
-type Classification = (FireStatus, Option<FireReason>, Option<Settled>);
+pub(super) type Classification = (FireStatus, Option<FireReason>, Option<Settled>);
 
 /// Emits occurrences until the consumer stops. Pending ones are limited by the task's remaining `max_runs`.
 struct FireEmitter<'a, F> {
@@ -61,15 +61,23 @@ impl TaskTimeline {
                         return false;
                     }
                 }
-                let (status, reason, settled) = self.classify(task, period, at, scope, as_of);
-                if status == FireStatus::Pending && emitter.has_run_out() {
+                let fire = self
+                    .lent_fire(task, at, true)
+                    .unwrap_or_else(|| classified(task, at, self.classify(task, period, at, scope, as_of)));
+                if fire.status == FireStatus::Pending && emitter.has_run_out() {
                     break;
                 }
-                let fire = Fire { at, moved_from: None, task, status, reason, settled, hosts: None };
                 // A time that is due under two definitions is one occurrence, settled by the first.
                 if emitted.insert(at) && !emitter.emit(fire) {
                     return false;
                 }
+            }
+        }
+        // A host runs the lent occurrences of a definition that has been replaced.
+        for fire in self.queried.loans.instants().into_iter().filter_map(|at| self.lent_fire(task, at, false))
+        {
+            if emitted.insert(fire.at) && !emitter.emit(fire) {
+                return false;
             }
         }
         let mut outcomes = std::mem::take(&mut self.queried.outcomes);
@@ -81,15 +89,7 @@ impl TaskTimeline {
                 Outcome::Moved { to } => Some(FireReason::Moved { to }),
                 Outcome::Unjustified => Some(FireReason::Groundless),
             };
-            Fire {
-                at,
-                moved_from: None,
-                task,
-                status: FireStatus::Unexpected,
-                reason,
-                settled: Some(settled),
-                hosts: None,
-            }
+            classified(task, at, (FireStatus::Unexpected, reason, Some(settled)))
         });
         moved.chain(unexpected).all(|fire| emitter.emit(fire))
     }
@@ -127,8 +127,7 @@ impl TaskTimeline {
             };
             return (status, reason, Some(*settled));
         }
-        let run = self.queried.passed.range(..=instant).next_back();
-        if let Some((_, passed)) = run.filter(|(_, passed)| instant <= passed.last) {
+        if let Some(passed) = self.skipped_range_at(instant) {
             let (status, reason) = match &passed.cause {
                 Cause::Forbidden(name, Some(calendar)) if !period.is_permitted(instant, calendar) => {
                     (FireStatus::Skipped, FireReason::forbidden(name.clone()))
@@ -139,7 +138,9 @@ impl TaskTimeline {
             };
             return (status, Some(reason), Some(passed.settled));
         }
-        let (status, reason) = self.classify_unsettled(period, instant, due, scope, as_of);
+        let (status, reason) = self
+            .classify_in_handover(instant)
+            .unwrap_or_else(|| self.classify_unsettled(period, instant, due, scope, as_of));
         (status, reason, None)
     }
 
@@ -163,14 +164,9 @@ impl TaskTimeline {
 
     /// The occurrences that were moved into the range, ordered by their new time.
     fn moved(&self, task: TaskId, range: Range, as_of: Timestamp) -> Vec<Fire> {
-        let row = |at: Timestamp, to: Timestamp, (status, reason, settled): Classification| Fire {
-            at: to,
+        let row = |at: Timestamp, to: Timestamp, classification: Classification| Fire {
             moved_from: Some(at),
-            task,
-            status,
-            reason,
-            settled,
-            hosts: None,
+            ..classified(task, to, classification)
         };
         let settled = self.queried.moved.iter().map(|run| row(run.at, run.to, self.classify_moved(run)));
         let waiting = self.overrides.iter().filter_map(|(at, change)| match change {
@@ -216,15 +212,20 @@ impl TaskTimeline {
     }
 
     /// The end of the pause that covers `due`; the maximum timestamp if the pause continues.
-    fn pause_over(&self, due: Timestamp) -> Option<Timestamp> {
+    pub(super) fn pause_over(&self, due: Timestamp) -> Option<Timestamp> {
         let current_pause = self.paused_since.map(|since| (since, Timestamp::MAX));
         let mut pauses = self.queried.pauses.iter().copied().chain(current_pause);
         pauses.rfind(|(since, until)| *since <= due && due < *until).map(|(_, until)| until)
     }
 }
 
+/// An occurrence that is neither moved nor lent.
+pub(super) fn classified(task: TaskId, at: Timestamp, (status, reason, settled): Classification) -> Fire {
+    Fire { at, moved_from: None, task, status, reason, settled, hosts: None, lent_to: None, handled_at: None }
+}
+
 /// Classifies a fired occurrence by its due time and its latest due time.
-fn fired(
+pub(super) fn fired(
     held: bool,
     due: Timestamp,
     latest: Timestamp,

@@ -22,6 +22,12 @@ pub fn fire_json(fire: &Fire, tenant: &str) -> Value {
         "log_index": settled.map(|settled| settled.log_index),
         "seq": settled.map(|settled| settled.sequence),
     });
+    if let Some(host) = &fire.lent_to {
+        rendered["lent_to"] = json!(host);
+    }
+    if let Some(at) = fire.handled_at {
+        rendered["handled_at"] = json!(at.to_string());
+    }
     if let Some(steps) = fire.hosts.as_ref().filter(|steps| !steps.is_empty()) {
         rendered["hosts"] = steps.iter().map(hosts_json).collect();
     }

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::Hosts;
+use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
+use escapement_domain::agent::{AgentEvent, Hosts};
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -139,6 +140,7 @@ impl Ledger {
             let definition = decode_definition(task.id, &task.definition)?;
             self.names_calendars |= !definition.calendars.is_empty();
             self.assume(task.id, InitialTaskState::of(task, &definition, Vec::new()));
+            self.assume_loan(task, state.loan_of(task).map(|(_, loan)| &**loan));
         }
         self.calendars = calendars;
         self.last = self.last.max(begin);
@@ -159,6 +161,14 @@ impl Ledger {
         self.calendars.extend(calendars);
         self.weight += timeline.weight();
         self.timelines.insert(task, timeline);
+    }
+
+    /// Seeds the ledger with the lent occurrences of a task that it has [assumed](Self::assume). `loan` is the
+    /// task's open loan.
+    pub fn assume_loan(&mut self, task: &Task, loan: Option<&Loan>) {
+        if let Some(timeline) = self.timelines.get_mut(&task.id) {
+            timeline.queried.loans.assume(task, loan, self.range);
+        }
     }
 
     /// Seeds the ledger with a calendar.
@@ -306,6 +316,9 @@ fn touches(event: &Event, range: Range) -> bool {
         },
         Event::TaskMissed { first, last, .. } | Event::TaskSuppressed { first, last, .. } => {
             *last >= range.from && *first < range.to
+        }
+        Event::Agent(AgentEvent::Loan(LoanEvent { fact: LoanFact::Lent { instants, .. }, .. }), _) => {
+            instants.iter().any(|instant| range.holds(*instant))
         }
         Event::TaskUpdated { .. }
         | Event::TaskDeleted { .. }

@@ -15,10 +15,13 @@ mod classification;
 mod hosts;
 mod json;
 mod ledger;
+mod loans;
 mod period;
 #[cfg(test)]
 mod tests;
 mod timeline;
+
+use std::sync::Arc;
 
 use escapement_domain::event::SkipReason;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -118,10 +121,26 @@ pub enum FireReason {
     Unsettled,
     /// The log cites a calendar or manual override that it does not contain.
     Groundless,
+    /// It is lent to a host, which has not reported it.
+    Lent {
+        /// The host.
+        host: Arc<str>,
+    },
+    /// A change of the task came after the loan, and the host has not returned the loan.
+    AwaitingReturn {
+        /// The host.
+        host: Arc<str>,
+    },
+    /// It did not run, because a change of the task had not taken effect on its host.
+    Handover,
+    /// It was lent, and whether its host started it is unknown.
+    OutcomeUnknown,
+    /// It was lent, and the log has more than one outcome for it.
+    Duplicate,
 }
 
 impl FireReason {
-    pub(crate) fn forbidden(calendar: std::sync::Arc<str>) -> Self {
+    pub(crate) fn forbidden(calendar: Arc<str>) -> Self {
         Self::Skip(SkipReason::Forbidden { calendar })
     }
 
@@ -137,6 +156,11 @@ impl FireReason {
             Self::ClockAhead => "clock_ahead",
             Self::Unsettled => "unsettled",
             Self::Groundless => "groundless",
+            Self::Lent { .. } => "lent",
+            Self::AwaitingReturn { .. } => "awaiting_return",
+            Self::Handover => "handover",
+            Self::OutcomeUnknown => "outcome_unknown",
+            Self::Duplicate => "duplicate",
         }
     }
 
@@ -167,6 +191,13 @@ impl FireReason {
             Self::Groundless => {
                 "the log attributes it to a calendar or a manual change, but contains no such calendar or change".into()
             }
+            Self::Lent { host } => format!("it is lent to host {host}, which has not reported it yet"),
+            Self::AwaitingReturn { host } => {
+                format!("host {host} has not returned the task's recalled loan, so the cluster cannot fire it yet")
+            }
+            Self::Handover => "it fell between a change of the task and the end of its host's loan".into(),
+            Self::OutcomeUnknown => "it was lent to a host, and whether that host started it is unknown".into(),
+            Self::Duplicate => "the log records more than one outcome for it".into(),
         }
     }
 }
@@ -189,6 +220,10 @@ pub struct Fire {
     /// `None` unless it has an execution and a definition of its task runs on each host. A [`HostLedger`] adds
     /// the steps that did.
     pub hosts: Option<Vec<StepHosts>>,
+    /// The host to which it is or was lent.
+    pub lent_to: Option<Arc<str>>,
+    /// When that host started or skipped it, which may be long before the event that settled it.
+    pub handled_at: Option<Timestamp>,
 }
 
 /// The event that settled an occurrence.
@@ -209,7 +244,7 @@ impl Fire {
     #[must_use]
     pub fn lateness(&self) -> Option<Span> {
         let fired = !matches!(self.status, FireStatus::Skipped | FireStatus::Missed | FireStatus::Pending);
-        self.settled.filter(|_| fired).map(|settled| settled.at.since(self.at))
+        self.settled.filter(|_| fired).map(|settled| self.handled_at.unwrap_or(settled.at).since(self.at))
     }
 
     /// Whether the log is inconsistent about this occurrence.

@@ -1,6 +1,7 @@
 //! Reconciliation of synthetic logs. Minutes are counted from the creation of the task.
 
 mod hosts;
+mod loans;
 mod overrides;
 
 use escapement_domain::event::{Event, PauseCause, SkipReason};

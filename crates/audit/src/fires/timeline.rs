@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::command::Change;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
@@ -19,6 +20,7 @@ use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::{Definition, Misfire};
 use escapement_domain::timestamp::Timestamp;
 
+use super::loans::Loans;
 use super::period::{Calendars, Period};
 use super::{FireReason, Range, Settled};
 
@@ -81,7 +83,7 @@ pub(super) struct TaskTimeline {
     pub(super) max_runs: Option<u32>,
     pub(super) misfire: Misfire,
     /// The last settled occurrence.
-    settled: Timestamp,
+    pub(super) settled: Timestamp,
     pub(super) paused_since: Option<Timestamp>,
     pub(super) deleted_at: Option<Timestamp>,
     pub(super) overrides: BTreeMap<Timestamp, ManualOverride>,
@@ -97,6 +99,7 @@ pub(super) struct RangeData {
     /// Keyed by their first occurrence.
     pub(super) passed: BTreeMap<Timestamp, SkippedRange>,
     pub(super) moved: Vec<MovedRun>,
+    pub(super) loans: Loans,
     /// A definition that applies only after the range, unless the clock turns out to have been ahead.
     later: Option<Box<Period>>,
     /// The clock corrections that rewound the task, each with the sequence of its record.
@@ -156,7 +159,7 @@ impl TaskTimeline {
     }
 
     /// The current definition, if it overlaps the range.
-    fn current(&self) -> Option<&Period> {
+    pub(super) fn current(&self) -> Option<&Period> {
         self.queried.periods.last().filter(|period| period.until.is_none())
     }
 
@@ -187,19 +190,28 @@ impl TaskTimeline {
 
     /// The number of items held for the range.
     pub(super) fn weight(&self) -> usize {
-        let RangeData { periods, outcomes, passed, moved, .. } = &self.queried;
-        periods.len() + outcomes.len() + passed.len() + moved.len()
+        let RangeData { periods, outcomes, passed, moved, loans, .. } = &self.queried;
+        periods.len() + outcomes.len() + passed.len() + moved.len() + loans.weight()
     }
 
     /// Whether there is nothing to report.
     pub(super) fn is_empty(&self) -> bool {
-        self.weight() == 0 && self.overrides.is_empty()
+        self.weight() == 0 && self.overrides.is_empty() && self.queried.loans.is_empty()
     }
 
     /// Applies an event about occurrences.
     pub(super) fn apply(&mut self, record: &Record, scope: Scope<'_>) {
         let settled = |execution| settled_by(&record.header, execution);
         match &record.event {
+            Event::Agent(AgentEvent::Loan(event), _) => self.apply_loan(event, scope),
+            Event::TaskLost { execution, .. } => self.queried.loans.lose(*execution, record.header.sequence),
+            Event::TaskScheduled { scheduled_at, execution, .. } if record.event.lent().is_some() => {
+                self.settle_lent(&record.event, *scheduled_at, settled(Some(*execution)), scope);
+                self.count_run();
+            }
+            Event::TaskSkipped { scheduled_at, execution, .. } if record.event.lent().is_some() => {
+                self.settle_lent(&record.event, *scheduled_at, settled(Some(*execution)), scope);
+            }
             Event::TaskScheduled { occurrence, scheduled_at, execution, held, .. } => {
                 let held = *held;
                 let settled = settled(Some(*execution));
@@ -275,7 +287,7 @@ impl TaskTimeline {
     }
 
     /// The reason why an occurrence that fires now should not have.
-    fn against(&self, instant: Timestamp, scope: Scope<'_>) -> Option<FireReason> {
+    pub(super) fn against(&self, instant: Timestamp, scope: Scope<'_>) -> Option<FireReason> {
         if !scope.range.holds(instant) {
             return None;
         }
@@ -318,6 +330,12 @@ impl TaskTimeline {
         if range.holds(to) {
             self.queried.moved.push(MovedRun { at, to, outcome, settled, misfire: self.misfire });
         }
+    }
+
+    /// The skipped range that covers an instant.
+    pub(super) fn skipped_range_at(&self, instant: Timestamp) -> Option<&SkippedRange> {
+        let (_, skipped) = self.queried.passed.range(..=instant).next_back()?;
+        (instant <= skipped.last).then_some(skipped)
     }
 
     fn record_skipped_range(

@@ -40,6 +40,7 @@ pub struct AuditedFire {
     pub status: String,
     /// `overlap`, `overlap_queue_full`, `too_many_open`, `owner_disabled`, `quota_reached`, `calendar`,
     /// `by_hand`, `moved`, `paused`, `made_good`, `passed_over`, `clock_ahead`, `unsettled` or `groundless`.
+    /// For a task with `offline` also `lent`, `awaiting_return`, `handover`, `outcome_unknown` or `duplicate`.
     #[schema(required = true)]
     pub reason: Option<String>,
     /// The reason in a sentence.
@@ -48,7 +49,7 @@ pub struct AuditedFire {
     /// The leader's timestamp on the log entry that settled the occurrence.
     #[schema(required = true)]
     pub settled_at: Option<String>,
-    /// Milliseconds from the scheduled time to that timestamp, if the occurrence fired.
+    /// Milliseconds from the scheduled time to that timestamp, or to `handled_at`, if the occurrence fired.
     #[schema(required = true)]
     pub lateness_ms: Option<u64>,
     /// The execution that was created or skipped.
@@ -63,6 +64,12 @@ pub struct AuditedFire {
     /// The outcomes on its hosts, for each step that runs on each host. Absent if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<AuditedHosts>,
+    /// The host to which the occurrence is or was lent (`offline`). Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lent_to: Option<String>,
+    /// When that host started or skipped it, which may be long before `settled_at`. Absent if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handled_at: Option<String>,
 }
 
 /// The outcomes of one step of an occurrence on each of its hosts.
@@ -150,6 +157,8 @@ impl AuditedFire {
             log_index: settled.map(|settled| settled.log_index),
             seq: settled.map(|settled| settled.sequence),
             hosts: fire.hosts.iter().flatten().map(AuditedHosts::from).collect(),
+            lent_to: fire.lent_to.as_deref().map(str::to_owned),
+            handled_at: fire.handled_at.map(|at| at.to_string()),
         }
     }
 }

@@ -75,7 +75,7 @@ impl ObservedEvent {
                 occurrence: Occurrence::Scheduled(_) | Occurrence::Moved(_),
                 scheduled_at,
                 ..
-            } => Some(at.since(*scheduled_at)),
+            } => Some(event.lent().map_or(at, |lent| lent.handled_at).since(*scheduled_at)),
             _ => None,
         };
         let (alert, about) = match event {

@@ -213,7 +213,8 @@ impl<'a> Translator<'a> {
             | Occurrence::Step { .. }
             | Occurrence::Monitor { .. } => return,
         };
-        let lateness = record.header.at.since(row.scheduled_at.plus(jitter));
+        let started_at = record.event.lent().map_or(record.header.at, |lent| lent.handled_at);
+        let lateness = started_at.since(row.scheduled_at.plus(jitter));
         let subject = Subject::of_task(task, Kind::Late);
         if lateness >= self.rule.late_after && self.rule.notifies_on(LATE) {
             let rounded =

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
@@ -211,8 +211,14 @@ impl ScheduleService<'_> {
         let calendars =
             self.deps.machine.read(|replica| calendars_unchanged_since(replica.calendars(), task, at));
         let Some(calendars) = calendars.filter(|_| unchanged_since(task, at)) else { return Ok(None) };
+        let loan = self.deps.machine.read(|replica| replica.loan_of(task).map(|(_, loan)| loan.clone()));
+        // A recalled loan may hold the occurrences of an earlier definition.
+        if loan.as_ref().is_some_and(|loan| loan.recalled_at.is_some()) {
+            return Ok(None);
+        }
         let definition = task.definition.open_definition()?;
         ledger.assume(task.id, InitialTaskState::of(task, &definition, calendars));
+        ledger.assume_loan(task, loan.as_deref());
         Ok(Some((
             ledger,
             TaskHistory { fire: None, definition, created_at: task.created_at, deleted_at: None },
@@ -324,6 +330,11 @@ fn note(history: &mut Option<TaskHistory>, record: &Record, at: Timestamp) -> Re
 /// Whether an event settles the occurrence at `at`, so that later events are irrelevant.
 fn settles(event: &Event, at: Timestamp) -> bool {
     match event {
+        // Only the next record says whether the host started it.
+        Event::TaskScheduled { .. } if event.lent().is_some() => false,
+        Event::TaskStarted { task, execution, .. } | Event::TaskLost { task, execution, .. } => {
+            *execution == ExecutionId::of(*task, Occurrence::Scheduled(at), at)
+        }
         Event::TaskScheduled { occurrence, scheduled_at, .. }
         | Event::Monitor(MonitorEvent::Due { occurrence, scheduled_at, .. })
         | Event::TaskSkipped { occurrence, scheduled_at, .. } => match occurrence {

@@ -107,8 +107,8 @@ fn has_begun(
                 Event::TaskUpdated { version: changed, .. } => {
                     return Ok(if is_next { *changed >= version } else { *changed > version });
                 }
-                // A step has the version with which its run started, which may be older than the task's.
-                event if event.is_of_step() => is_next = false,
+                // A step or a lent occurrence may have an older version than the task.
+                event if event.is_of_step() || event.lent().is_some() => is_next = false,
                 Event::TaskScheduled { task_version, .. } | Event::TaskSkipped { task_version, .. } => {
                     return Ok(*task_version >= version);
                 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::machine::Machine;
+use escapement_actors::projection::lent;
 use escapement_domain::codec::Since;
 use escapement_domain::event::{AttemptEnded, Event};
 use escapement_domain::execution::state::{Execution, Holder, Occurrence, Stage};
@@ -36,9 +37,8 @@ pub async fn trace_executions(machine: Arc<Machine>, spans: Spans, metrics: Metr
         for record in applied.records.iter() {
             let finished = tracker.observe(record);
             for ended in finished.into_iter().flatten().filter(|_| leads) {
-                spans.emit(|| {
-                    machine.read(|replica| ended.span(replica, record.header.tenant, record.header.at))
-                });
+                let at = lent::end_time(record, ended.open.lent_token);
+                spans.emit(|| machine.read(|replica| ended.span(replica, record.header.tenant, at)));
             }
         }
     }
@@ -55,6 +55,8 @@ struct OpenExecution {
     attempt: Option<Attempt>,
     /// Its name in its workflow, if it is a step.
     step: Option<Arc<str>>,
+    /// The fencing token of its lent attempt, if it has one.
+    lent_token: Option<u64>,
 }
 
 /// A running attempt.
@@ -92,6 +94,7 @@ impl OpenExecution {
             began,
             attempt: None,
             step: None,
+            lent_token: None,
         }
     }
 
@@ -115,7 +118,8 @@ impl OpenExecution {
             since: execution.queued_at,
         });
         let step = execution.binding.as_ref().and_then(|binding| binding.step.clone());
-        Self { attempt: attempt.or(round), step, ..open }
+        let lent_token = execution.grant().and_then(|grant| grant.holder.lent()).map(|lent| lent.token);
+        Self { attempt: attempt.or(round), step, lent_token, ..open }
     }
 }
 
@@ -156,7 +160,9 @@ impl ExecutionTracker {
             Event::TaskStarted { execution, attempt, holder, .. } => {
                 if let Some(open) = self.open.get_mut(execution) {
                     let worker = holder.to_string();
-                    open.attempt = Some(Attempt { number: *attempt, worker, since: header.at });
+                    let since = holder.lent().map_or(header.at, |lent| lent.handled_at);
+                    open.attempt = Some(Attempt { number: *attempt, worker, since });
+                    open.lent_token = holder.lent().map(|lent| lent.token);
                 }
             }
             Event::TaskRetry { task, execution, ended, .. } => {

@@ -62,6 +62,8 @@ fn reconcile(events: Vec<Event>) -> Vec<StepHosts> {
         reason: None,
         settled: Some(Settled { at: minute(1), log_index: 1, sequence: 1, execution: Some(run()) }),
         hosts: Some(Vec::new()),
+        lent_to: None,
+        handled_at: None,
     }];
     let mut ledger = HostLedger::of(&fires).expect("a run");
     for (sequence, event) in (2..).zip(events) {

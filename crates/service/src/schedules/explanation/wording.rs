@@ -61,7 +61,15 @@ pub(super) fn explain_occurrence(
 ) -> String {
     match fire.moved_from {
         Some(from) => format!("moved here manually from {from}: {}", outcome(fire, history, execution, now)),
-        None => outcome(fire, history, execution, now),
+        None => outcome(fire, history, execution, now) + &loan_note(fire),
+    }
+}
+
+/// Names the host that decided a lent occurrence, if one did.
+fn loan_note(fire: &Fire) -> String {
+    match fire.lent_to.as_ref().zip(fire.settled) {
+        Some((host, settled)) => format!("; it was lent to host {host}, and recorded at {}", settled.at),
+        None => String::new(),
     }
 }
 
@@ -99,6 +107,9 @@ fn outcome(fire: &Fire, history: &TaskHistory, execution: Option<&ExecutionRow>,
             "it fired {late} after its scheduled time, and its execution had to wait for an earlier one{due}{outcome}"
         ),
         FireStatus::Skipped => format!("it was skipped: {}", reason.unwrap_or_default()),
+        FireStatus::Missed if fire.reason == Some(FireReason::OutcomeUnknown) => {
+            format!("whether it started is unknown{outcome}")
+        }
         FireStatus::Missed => format!("it was missed: {}", reason.unwrap_or_default()),
         FireStatus::Pending => pending(fire, &due, now),
         FireStatus::Unexpected => match reason {
@@ -122,6 +133,10 @@ fn pending(fire: &Fire, due: &str, now: Timestamp) -> String {
         Some(FireReason::Moved { to }) => {
             format!("it is upcoming but will not run at this time: moved manually to {to}")
         }
+        Some(FireReason::Lent { host }) if fire.at > now => {
+            format!("it is upcoming, in {}{due}; it is lent to host {host}", rounded(fire.at.since(now)))
+        }
+        Some(reason @ (FireReason::Lent { .. } | FireReason::AwaitingReturn { .. })) => reason.explanation(),
         Some(reason) => format!("it is upcoming but will not run: {}", reason.explanation()),
         None if fire.at > now => format!("it is upcoming, in {}{due}", rounded(fire.at.since(now))),
         None => format!("it is due and not settled yet{due}"),

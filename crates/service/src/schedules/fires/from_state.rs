@@ -5,15 +5,18 @@
 //! to the range are read. Tasks that have changed, or whose events contradict the assumed state, are read
 //! from their first event. Does not contain: the fallback for too many such tasks, which reads the whole log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_actors::projection::affects_range;
 use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range, ReconciliationError};
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::replica::Replica;
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::calendar::Calendar;
@@ -70,10 +73,11 @@ impl ScheduleService<'_> {
         if pruned_through > 0 && after <= pruned_through {
             return Ok(None);
         }
-        let (tasks, one, calendars, events, applied) = machine.read(|replica| {
+        let (tasks, one, calendars, loans, events, applied) = machine.read(|replica| {
             let one = only.map(|task| replica.task(tenant, task).cloned());
             let events = replica.tenants().get(tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
-            (replica.tasks().clone(), one, replica.calendars().clone(), events, machine.applied())
+            let loans = open_loans(replica, tenant);
+            (replica.tasks().clone(), one, replica.calendars().clone(), loans, events, machine.applied())
         });
         self.await_folded(applied).await?;
         let as_of = self.now();
@@ -88,7 +92,7 @@ impl ScheduleService<'_> {
             Some(_) => return Ok(None),
         };
         let mut partial = PartialLedger::new(tasks.clone(), range, only);
-        partial.assume(&candidates, tenant, &calendars).await?;
+        partial.assume(&candidates, tenant, &calendars, &loans).await?;
         for records in relevant {
             self.read_between(tenant, records, &mut partial).await?;
         }
@@ -171,8 +175,14 @@ impl PartialLedger {
         tasks: &[&Task],
         tenant: TenantId,
         calendars: &Calendars,
+        loans: &BTreeMap<TaskId, Arc<Loan>>,
     ) -> Result<(), ServiceError> {
         let from = self.range.from;
+        // A recalled loan may hold the occurrences of an earlier definition.
+        let recalled = loans.iter().filter(|(task, loan)| {
+            loan.recalled_at.is_some() && loan.until >= from && self.only.is_none_or(|only| only == **task)
+        });
+        self.whole.extend(recalled.map(|(task, _)| *task));
         for (name, stored) in calendars.of(tenant).filter(|(_, stored)| stored.updated_at < from) {
             self.ledger.assume_calendar(name.clone(), stored.calendar.clone());
         }
@@ -194,6 +204,7 @@ impl PartialLedger {
                     task.id,
                     InitialTaskState { since, ..InitialTaskState::of(task, &definition, Vec::new()) },
                 );
+                self.ledger.assume_loan(task, loans.get(&task.id).map(|loan| &**loan));
                 self.assumed.insert(task.id);
             }
             self.ledger.drop_empty_tasks().map_err(refused)?;
@@ -228,7 +239,12 @@ impl PartialLedger {
                 self.uncertain.insert(*task);
             }
             // These continue from the last settled occurrence, whose event may have been skipped.
-            Event::TaskReplanned { .. } | Event::Corrected(_) => self.whole.extend(event.task()),
+            Event::TaskReplanned { .. }
+            | Event::Corrected(_)
+            | Event::Agent(
+                AgentEvent::Loan(LoanEvent { fact: LoanFact::Recalled | LoanFact::Ended { .. }, .. }),
+                _,
+            ) => self.whole.extend(event.task()),
             _ => {}
         }
         self.ledger.take(record).map_err(refused)
@@ -247,6 +263,12 @@ impl PartialLedger {
         );
         Ok((fires, whole))
     }
+}
+
+/// The open loans of a tenant's agents, by task.
+fn open_loans(replica: &Replica, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
+    let agents = replica.agents().of(tenant).map(|(name, _)| (tenant, name.clone()));
+    agents.flat_map(|agent| replica.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect()
 }
 
 /// Whether the state is equivalent to the task's creation event: it was never changed and has no occurrence
