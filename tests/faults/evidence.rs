@@ -208,6 +208,7 @@ impl Case {
             (NodeId(*node), self.relative_ms(*from), self.relative_ms(*to))
         };
         Evidence {
+            host_outages: Vec::new(),
             // Each test asserts its own minimum of activity.
             settings: Settings { active_ms: 0, ..Profile::Storm.settings() },
             epoch: self.epoch,

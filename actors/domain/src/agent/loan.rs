@@ -33,7 +33,8 @@ pub struct Loan {
     pub following: Option<Timestamp>,
     /// The occurrences without an outcome, in order.
     pub pending: VecDeque<LentOccurrence>,
-    /// The last occurrence with an outcome. A host's clock may be ahead, so it may be in the future.
+    /// The last occurrence with an outcome, or else the end of the previous loan. A host's clock may be ahead, so it
+    /// may be in the future.
     pub decided: Option<Timestamp>,
     /// When it was recalled. Occurrences up to then remain the host's.
     pub recalled_at: Option<Timestamp>,
@@ -149,7 +150,7 @@ pub struct LoanPlan {
 pub struct Resumption {
     /// The task's revision.
     pub revision: u64,
-    /// The later of the return and the task's last change.
+    /// The latest of the return, the loan's last outcome and the task's last change.
     pub after: Timestamp,
     /// The first instant after that.
     pub next: Option<Timestamp>,

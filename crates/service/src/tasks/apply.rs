@@ -25,7 +25,6 @@ use utoipa::ToSchema;
 use super::TaskService;
 use super::batch::{FORMAT, TaskChangeError, change_result};
 use super::by_name::already_matches;
-use super::view::TaskView;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 

@@ -173,7 +173,7 @@ impl ApplyContext<'_> {
         let Resumption { revision, after, next } = *resumption;
         let is_plausible = loan.recalled_at.is_some_and(|recalled_at| recalled_at <= through)
             && revision == self.replica.revision(task)
-            && after == through.max(task.updated_at)
+            && after == self.replica.resumes_after(task, through)
             && next.is_none_or(|next| next > after);
         if !is_plausible {
             return;

@@ -132,9 +132,15 @@ impl Replica {
     /// # Errors
     /// [`TimetableError`], which only a different release can resolve.
     pub fn plan_resumption(&self, task: &Task, through: Timestamp) -> Result<Resumption, TimetableError> {
-        let after = through.max(task.updated_at);
+        let after = self.resumes_after(task, through);
         let next = Timetable::of(task, self.calendars.named_by(task))?.next_after(after);
         Ok(Resumption { revision: self.revision(task), after, next })
+    }
+
+    /// The time after which the cluster fires a task whose host returns the instants after `through`.
+    pub(super) fn resumes_after(&self, task: &Task, through: Timestamp) -> Timestamp {
+        let decided = self.loan_of(task).and_then(|(_, loan)| loan.decided);
+        through.max(task.updated_at).max(decided.unwrap_or(Timestamp::MIN))
     }
 
     /// The time from which a task's instants are neither lent nor settled, if they may be lent.
@@ -203,7 +209,7 @@ impl Replica {
                         until: *until,
                         following: None,
                         pending: VecDeque::new(),
-                        decided: None,
+                        decided: task.activity.lent.as_ref().map(|earlier| earlier.until),
                         recalled_at: None,
                     })
                 });
@@ -234,7 +240,7 @@ impl Replica {
                 task.next = *next;
                 task.drop_settled_overrides();
                 let window = LentWindow { until: *until, host: None, is_exact: false };
-                next.is_some_and(|next| next <= *until).then_some(window)
+                (*until > record.header.at || next.is_some_and(|next| next <= *until)).then_some(window)
             }
         };
         task.activity.change(|activity| activity.lent = window.map(Box::new));

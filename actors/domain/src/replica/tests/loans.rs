@@ -79,7 +79,7 @@ impl World {
 fn the_host_and_not_the_cluster_starts_a_lent_occurrence() {
     let mut world = World::with_loan();
     assert_eq!(world.pending(), [1, 2, 3, 4].map(minute));
-    assert_eq!(world.pass_to(1), []);
+    assert!(world.pass_to(1).is_empty());
     assert_eq!(world.busy_hosts(), "");
     world.report_lent(1, LentDecision::Started);
     assert_eq!(world.names(), ["TaskScheduled", "TaskStarted"]);
@@ -96,7 +96,7 @@ fn a_report_may_precede_the_wheel() {
     let mut world = World::with_loan();
     world.report_lent(1, LentDecision::Overlap);
     assert_eq!(world.names(), ["TaskSkipped"]);
-    assert_eq!(world.pass_to(1), []);
+    assert!(world.pass_to(1).is_empty());
     assert_eq!(world.task(TASK).next, Some(minute(2)));
 }
 
@@ -144,7 +144,7 @@ fn a_change_takes_effect_when_the_host_returns_the_loan() {
     let mut world = World::with_loan();
     world.update_task(minute(1));
     assert_eq!(world.names(), ["TaskUpdated", "LoanRecalled"]);
-    assert_eq!(world.pass_to(2), []);
+    assert!(world.pass_to(2).is_empty());
     world.report_lent(1, LentDecision::Started);
     assert_eq!(world.only_open().task_version, 1);
     world.end_on("a", succeeded());
@@ -180,7 +180,7 @@ fn a_lent_occurrence_can_be_skipped_but_not_moved() {
     world.return_loan(minute(0));
     world.lend();
     assert_eq!(world.pending(), [2, 3, 4].map(minute));
-    assert_eq!((world.pass_to(1), world.names()), (vec![], vec!["TaskSkipped"]));
+    assert_eq!((world.pass_to(1), world.names()), (Vec::<i64>::new(), vec!["TaskSkipped"]));
 }
 
 #[test]
@@ -203,4 +203,17 @@ fn the_due_occurrences_of_a_revoked_host_or_a_deleted_task_are_lost() {
         assert_eq!(world.replica.loans_of(&world.borrower()).count(), 0);
         assert_eq!(world.busy_hosts(), "");
     }
+}
+
+#[test]
+fn an_occurrence_that_a_fast_clock_ran_early_outlasts_a_second_loan() {
+    let mut world = World::with_loan();
+    world.report_lent(1, LentDecision::Overlap);
+    for through in [minute(1), minute(0)] {
+        world.update_task(minute(1));
+        world.return_loan(through);
+        world.lend();
+    }
+    assert_eq!(world.pending(), [2, 3, 4].map(minute));
+    assert!(world.pass_to(1).is_empty());
 }

@@ -212,8 +212,11 @@ impl AgentService<'_> {
 
     async fn commit_request(self, request: AgentRequest) -> Result<(), ServiceError> {
         self.gateway.dependencies()?;
-        let reply =
-            self.gateway.batcher.submit(BatchPart { request: Some(request), ..BatchPart::default() }).await?;
+        let reply = self
+            .gateway
+            .batcher
+            .submit(BatchPart { requests: vec![request], ..BatchPart::default() })
+            .await?;
         self.await_applied(reply.index).await
     }
 }
