@@ -98,7 +98,9 @@ fn run_command(cluster: &Cluster, name: &str, directory: &Path) -> Command {
 }
 
 fn launch(cluster: &Cluster, command: Command, directory: &Path) -> Node {
-    Node::start(command, cluster.any().address, &directory.join("agent.log"))
+    // An agent may start while no node runs.
+    let (_, [api, _]) = cluster.addresses().next().expect("a member");
+    Node::start(command, api.parse().expect("an address"), &directory.join("agent.log"))
 }
 
 /// Creates a join token for agents with the label `role=web`.
