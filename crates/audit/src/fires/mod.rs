@@ -131,7 +131,7 @@ pub enum FireReason {
         /// The host.
         host: Arc<str>,
     },
-    /// It did not run, because a change of the task had not taken effect on its host.
+    /// It was skipped, because its host still held a loan of the task's previous definition.
     Handover,
     /// It was lent, and whether its host started it is unknown.
     OutcomeUnknown,
