@@ -80,6 +80,12 @@ fn check_settings(data: &Path, settings: &HostSettings) -> Result<(), Failure> {
     // It is reused if it stays.
     let _ = std::fs::remove_dir(work);
     programs.map_err(|error| Failure::caused_by(&error))?;
+    let containers = &settings.programs.containers;
+    if let Some(engine) =
+        containers.engine.as_ref().filter(|engine| engine.is_absolute() && !engine.is_file())
+    {
+        return Err(Failure::stopped(format!("the container engine {} does not exist", engine.display())));
+    }
     if settings.route.ca_file.is_some() {
         let callbacks = Callbacks::new(NodeId(0), "", clock.clone(), Arc::new(SystemEntropy));
         HttpExecutor::new(EgressRule::default(), &settings.route, callbacks, clock)

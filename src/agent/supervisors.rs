@@ -118,6 +118,9 @@ impl DiskSupervisors {
             });
             if let (AgentEnd::Lost, Some(supervisor)) = (&end, &supervisor) {
                 inner.await_survivors(id, supervisor).await;
+                // A container outlives a supervisor that was killed together with its guardian.
+                let containers = inner.settings.borrow().programs.containers.clone();
+                containers.sweep_and_wait().await;
             }
             tracing::info!(execution = %id.0, token = id.1, is_lost = end == AgentEnd::Lost, "attempt ended");
             inner.refresh(id, Some(end));

@@ -99,17 +99,32 @@ impl ContainerRules {
     /// supervisor that was killed together with its guardian. Containers of running processes are not
     /// touched. Does nothing if no image is allowed.
     pub fn sweep(&self) {
+        drop(self.start_sweep());
+    }
+
+    /// As [`ContainerRules::sweep`], and waits until the containers are removed.
+    pub async fn sweep_and_wait(&self) {
+        // The sender only signals by being dropped.
+        let _ = self.start_sweep().await;
+    }
+
+    fn start_sweep(&self) -> tokio::sync::oneshot::Receiver<()> {
+        let (running, ended) = tokio::sync::oneshot::channel();
         if self.images.is_empty() {
-            return;
+            return ended;
         }
         let rules = self.clone();
-        let sweep = move || match Engine::of(&rules).and_then(|engine| engine.sweep()) {
-            Ok(0) => {}
-            Ok(containers) => tracing::info!(containers, "removed containers that were left behind"),
-            Err(error) => tracing::warn!(%error, "cannot remove containers that were left behind"),
+        let sweep = move || {
+            match Engine::of(&rules).and_then(|engine| engine.sweep()) {
+                Ok(0) => {}
+                Ok(containers) => tracing::info!(containers, "removed containers that were left behind"),
+                Err(error) => tracing::warn!(%error, "cannot remove containers that were left behind"),
+            }
+            drop(running);
         };
         if let Err(error) = std::thread::Builder::new().spawn(sweep) {
             tracing::warn!(%error, "cannot remove containers that were left behind");
         }
+        ended
     }
 }

@@ -36,7 +36,13 @@ pub(super) fn end(
         }
         Some(GuardianMessage::Killed(signal)) => {
             let result = format!(r#"{{"signal":{signal}}}"#);
-            (killed_by(signal), FailureClass::Signal(signal), Some(result))
+            let message = match stopped {
+                Some(Stopped::TimedOut(_) | Stopped::Cancelled) if signal == KILLED => {
+                    "killed by signal 9, because it did not exit after SIGTERM".to_owned()
+                }
+                _ => killed_by(signal),
+            };
+            (message, FailureClass::Signal(signal), Some(result))
         }
         Some(GuardianMessage::MemoryExceeded(limit)) => {
             let limit = limit.div_ceil(1 << 20);
