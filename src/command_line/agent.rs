@@ -144,6 +144,7 @@ impl ManageCommand {
             Self::Revoke(AgentName { name }) => {
                 client.execute(&Request::delete(["api", "agents", &name]).with_fresh_key()?).await?;
                 note(&format!("revoked agent {name}"));
+                note("if it is disconnected, its jobs and offline schedules continue until it reconnects");
                 Ok(())
             }
         }

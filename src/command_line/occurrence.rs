@@ -87,8 +87,9 @@ impl OccurrenceCommand {
             }
         };
         let change = OccurrenceChange { at: occurrence.at, r#do: action, to };
-        let path = occurrence.task.find(client).await?.path(&["occurrences"]);
-        let request = Request::post(path).with_fresh_key()?.json(&change)?;
+        let task = occurrence.task.find(client).await?;
+        super::task_selection::warn_of_loan(task, client).await;
+        let request = Request::post(task.path(&["occurrences"])).with_fresh_key()?.json(&change)?;
         screen.response(&client.execute(&request).await?, changed)
     }
 }

@@ -75,7 +75,10 @@ impl TaskOperation {
             Self::Run => Request::post(task.path(&["run"])),
             Self::Pause(pause) => Request::post(task.path(&["pause"])).json(pause)?,
             Self::Resume => Request::post(task.path(&["resume"])),
-            Self::Delete => Request::delete(task.path(&[])),
+            Self::Delete => {
+                warn_of_loan(task, client).await;
+                Request::delete(task.path(&[]))
+            }
         };
         client.execute(&request.with_fresh_key()?).await
     }
@@ -113,6 +116,18 @@ impl TaskOperation {
             }
             Self::Delete => true,
         }
+    }
+}
+
+/// Warns that a change may not reach the host that holds the task's loan.
+pub(super) async fn warn_of_loan(task: ResolvedTask, client: &Client) {
+    // A caller may be allowed to change a task without reading it.
+    if let Ok(Task { loan: Some(loan), .. }) = client.fetch(&Request::get(task.path(&[]))).await {
+        note(&format!(
+            "warning: if the host {} is disconnected, it keeps to the task's schedule until it reconnects, or until {}",
+            visible(&loan.host),
+            loan.until
+        ));
     }
 }
 

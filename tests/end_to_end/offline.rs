@@ -11,7 +11,8 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{script, with};
 use crate::harness::program::run_cli;
-use crate::harness::wait::{instant_in, until};
+use crate::harness::target::Target;
+use crate::harness::wait::{instant_in, now_ms, until};
 
 /// The execution of each start, by the job's own record.
 fn starts(file: &Path) -> Vec<String> {
@@ -68,4 +69,50 @@ fn lent_occurrences_run_once_without_the_cluster_and_are_reported_later() {
     assert_eq!(started.len(), started.iter().collect::<BTreeSet<_>>().len(), "{started:?}");
     assert_eq!(output_lines(&api, &offline_start), Some(vec![offline_start]));
     run_cli(&api, &["audit", "fires", "--from", &from, "--to", &to, "--task", &task], None).expect(0);
+}
+
+#[test]
+fn an_occurrence_that_the_host_missed_is_notified() {
+    let cluster = Cluster::start(1);
+    let (api, receiver) = (cluster.any(), Target::start());
+    let mut agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } }).to_string();
+    api.send("PUT", "/api/notifications/team", &[], Some(&rule)).expect(201);
+    let fields = json!({
+        "hosts": { "names": ["web-1"] },
+        "offline": "10m",
+        "misfire": { "policy": "skip", "grace": "2s" },
+        "retry": { "max_attempts": 1 },
+    });
+    let trigger = json!({ "type": "interval", "every": "1s" });
+    api.create(&with(script("tick", &trigger, "echo lent; false"), fields));
+    until("the host has its loan", || !agent.files_containing("echo lent").is_empty());
+
+    agent.process.kill();
+    let too_late = now_ms() + 3_500;
+    until("the grace period of an occurrence has passed", || now_ms() > too_late);
+    agent.restart_as(&cluster, |command| command);
+    until("the miss is notified", || receiver.calls().iter().any(|call| call.body.contains("TaskMissed")));
+}
+
+#[test]
+fn a_host_that_lost_its_ledger_repeats_no_occurrence() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let mut agent = Agent::join(&cluster, "web-1", &join_token(&api));
+    let file = cluster.scratch_dir().join("starts");
+    let line = format!("echo $ESCAPEMENT_EXECUTION_ID | tee -a {}", file.display());
+    let fields = json!({ "hosts": { "names": ["web-1"] }, "offline": "10m", "retry": { "max_attempts": 1 } });
+    api.create(&with(script("tick", &json!({ "type": "interval", "every": "1s" }), &line), fields));
+    until("the host has its loan", || !agent.files_containing("tee -a").is_empty());
+    cluster.kill(1);
+    await_starts(&file, 2);
+
+    agent.process.kill();
+    agent.files_containing("tee -a").iter().for_each(|loan| fs::remove_file(loan).expect("removed"));
+    cluster.restart(1);
+    agent.restart_as(&cluster, |command| command);
+    await_starts(&file, 3);
+    let started = starts(&file);
+    assert_eq!(started.len(), started.iter().collect::<BTreeSet<_>>().len(), "{started:?}");
 }

@@ -17,7 +17,7 @@ use escapement_domain::agent::{AgentReport, FORMAT};
 use escapement_domain::codec;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::planted::{self, Bug};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -39,6 +39,8 @@ pub(super) struct Loans {
     clock: Arc<dyn Clock>,
     report: watch::Receiver<AgentReport>,
     entries: Mutex<BTreeMap<TaskId, Borrowed>>,
+    /// When the ledger was read, on the monotonic clock.
+    loaded_at: Duration,
     /// Notified when a request has ended, with or without a response.
     pub(super) exchanged: Notify,
     /// Notified when there is a new outcome.
@@ -59,7 +61,15 @@ impl Loans {
             (task, entry)
         };
         let entries = Mutex::new(ledger.load().into_iter().map(read).collect());
-        Self { ledger, supervisors, clock, report, entries, exchanged: Notify::new(), decided: Notify::new() }
+        let (loaded_at, exchanged, decided) = (clock.monotonic(), Notify::new(), Notify::new());
+        Self { ledger, supervisors, clock, report, entries, loaded_at, exchanged, decided }
+    }
+
+    /// The entry of a task that the ledger lacks. Its file may have been deleted, so any occurrence from before this
+    /// process may have started.
+    fn new_entry(&self, task: TaskId) -> Borrowed {
+        let uptime = self.clock.monotonic().saturating_sub(self.loaded_at);
+        Borrowed::empty(task, self.clock.now().minus(Span(u64::try_from(uptime.as_millis()).unwrap_or(0))))
     }
 
     pub(super) fn now(&self) -> Timestamp {
@@ -101,7 +111,7 @@ impl Loans {
         let mut stored = Ok(());
         for assignment in loans {
             let task = assignment.task;
-            let before = omitted.remove(&task).unwrap_or_else(|| Borrowed::empty(task, Timestamp::MIN));
+            let before = omitted.remove(&task).unwrap_or_else(|| self.new_entry(task));
             let mut entry = before.clone();
             let mut is_changed = entry.follow(assignment);
             for attempt in attempts.iter().filter(|attempt| attempt.exclusive_task == Some(task)) {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::agent::protocol::{
-    Assignment, AttemptId, AttemptReport, Position, SyncRequest, SyncResponse, UPLOAD_BYTES_MAX, WAIT_MAX,
+    Assignment, AttemptId, AttemptReport, LoanReport, Position, SyncRequest, SyncResponse, UPLOAD_BYTES_MAX,
+    WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
@@ -131,9 +132,21 @@ impl Session {
             report,
             attempts,
             wait,
-            loans: self.loans.reports(outcomes_max),
+            loans: self.loan_reports(outcomes_max),
             sent_at: self.loans.now(),
         }
+    }
+
+    /// A loan is returned only after its results, or the cluster would skip the next occurrence as an overlap.
+    fn loan_reports(&self, outcomes_max: usize) -> Vec<LoanReport> {
+        let ended = self.supervisors.attempts().into_iter().filter(|local| local.end.is_some());
+        let unsettled: BTreeSet<TaskId> =
+            ended.filter_map(|local| self.known.get(&local.id)?.exclusive_task).collect();
+        let mut reports = self.loans.reports(outcomes_max);
+        for report in reports.iter_mut().filter(|report| unsettled.contains(&report.task)) {
+            report.returned = None;
+        }
+        reports
     }
 
     /// Applies the response to a request that was sent at `sent`. Returns `false` if an attempt could not be started

@@ -268,7 +268,7 @@ pub enum AgentRejection {
     NameReserved,
     /// The occurrence is lent, so it cannot be moved.
     #[error(
-        "the occurrence is lent to the task's host (`offline`): skip it, and run the task manually instead"
+        "the occurrence is lent to the task's host (`offline`): while the host is connected, skip it and run the task manually instead"
     )]
     OccurrenceLent,
 }

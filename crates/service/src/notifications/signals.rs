@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::alert::AlertEvent;
-use escapement_domain::event::{Event, PlacementEvent};
+use escapement_domain::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
@@ -43,13 +43,15 @@ const ALWAYS_READ: [&str; 13] = [
     "DestinationRecovered",
     "NotificationDeleted",
 ];
+const MISSED: &str = "TaskMissed";
 /// Notices of one type that a batch keeps. Further ones are only counted.
 const NOTICES_PER_BATCH_MAX: usize = 20;
 
 /// The event types that a notification must read.
 pub(super) fn event_types(rule: &Rule, tracker: &Tracker) -> Vec<String> {
     let starts = watches_starts(rule, tracker).then_some("TaskStarted");
-    let always = ALWAYS_READ.into_iter().chain(agents::EVENT_TYPES);
+    let skips = rule.notifies_on(MISSED).then_some("TaskSkipped");
+    let always = ALWAYS_READ.into_iter().chain(agents::EVENT_TYPES).chain(skips);
     rule.events.iter().map(String::as_str).chain(always).chain(starts).map(str::to_owned).collect()
 }
 
@@ -146,6 +148,14 @@ impl<'a> Translator<'a> {
         let kind = match &record.event {
             Event::TaskFailed { .. } | Event::TaskTimedOut { .. } | Event::TaskLost { .. } => Kind::Failure,
             Event::TaskMissed { .. } if is_selected => Kind::Missed,
+            // A host reports a missed occurrence as a skip.
+            Event::TaskSkipped { reason: SkipReason::Missed, .. }
+                if record.event.lent().is_some() && self.rule.notifies_on(MISSED) =>
+            {
+                let detail = Detail { event: MISSED.into(), ..self.detail(record) };
+                self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
+                return true;
+            }
             Event::Deadline(_) if is_selected => Kind::Overdue,
             Event::TaskCompleted { .. } => {
                 self.read_success(record, task);

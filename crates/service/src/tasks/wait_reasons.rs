@@ -48,7 +48,12 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
     };
     let open = task.activity.open.iter().flat_map(with_steps).filter_map(|id| replica.execution(id));
     waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica)));
-    if task.activity.open.is_empty() && task.phase() != Phase::Finished {
+    if let Some((host, loan)) = replica.loan_of(task) {
+        let end = if loan.recalled_at.is_some() { "it returns its recalled loan, or until " } else { "" };
+        let detail =
+            format!("the host `{host}` starts its occurrences, connected or not, until {end}{}", loan.until);
+        waits.push(Wait::of_task("instant", detail));
+    } else if task.activity.open.is_empty() && task.phase() != Phase::Finished {
         waits.extend(missing_offer(task, replica));
     }
     waits
