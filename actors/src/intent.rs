@@ -10,6 +10,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request, WorkerCapabilities};
 use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::task::definition::Definition;
+use escapement_domain::timer::TimerRequest;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +98,7 @@ impl Intent {
             Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(Request::CommitStaged { .. }) => {
                 true
             }
+            Self::Shared(Request::Timer(TimerRequest::Set { timers, .. }, _)) => timers.len() > 1,
             Self::ChangeTasks(changes) => changes.items.len() > 1,
             _ => false,
         }

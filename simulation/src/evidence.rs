@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::command::Change;
 use escapement_domain::identifier::{CommandId, ExecutionId, NodeId, TaskId};
+use escapement_domain::rate::Rate;
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::placement::ConcurrencyLimit;
@@ -15,6 +16,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_service::TaskState;
 
 use crate::profile::Settings;
+use crate::timers::{TimerCall, TimerKey, TimerReply};
 
 pub use crate::released::in_evidence::*;
 
@@ -77,6 +79,8 @@ pub enum ClientRequest {
     ReadEvents(TaskId),
     /// An action on a run of a workflow.
     Workflow(WorkflowChange),
+    /// Set, cancel or read a timer.
+    Timer(TimerKey, TimerCall),
 }
 
 /// An action on a run of a workflow.
@@ -108,13 +112,15 @@ pub enum AdmissionChange {
     PauseQueue(bool),
     /// Force a target's breaker open, or close it.
     SetBreaker(Arc<str>, bool),
+    /// Set the capacity and the rate of a limit.
+    PutRate(ConcurrencyLimit, u32, Rate),
 }
 
 impl ClientRequest {
     /// Whether it changes anything.
     #[must_use]
     pub fn writes(&self) -> bool {
-        !matches!(self, Self::Read(_) | Self::ReadEvents(_))
+        !matches!(self, Self::Read(_) | Self::ReadEvents(_) | Self::Timer(_, TimerCall::Read))
     }
 
     /// The maximum number of log entries that may apply it, or `None` for a bulk that is split into parts.
@@ -154,6 +160,8 @@ pub enum ClientResponse {
     Gone,
     /// The change was applied.
     Changed,
+    /// The response about a timer.
+    Timer(TimerReply),
 }
 
 /// The resource in a not-found response.

@@ -34,11 +34,13 @@ pub enum Profile {
     Agents,
     /// All kinds of fault, while hosts run lent occurrences, and their loans are recalled and returned.
     Offline,
+    /// All kinds of fault, while timers are set, replaced and cancelled, and run under rates and limits per key.
+    Timers,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -52,6 +54,7 @@ impl Profile {
         Self::Workflows,
         Self::Agents,
         Self::Offline,
+        Self::Timers,
     ];
 
     /// Its name.
@@ -71,6 +74,7 @@ impl Profile {
             Self::Workflows => "workflows",
             Self::Agents => "agents",
             Self::Offline => "offline",
+            Self::Timers => "timers",
         }
     }
 
@@ -132,6 +136,7 @@ impl Profile {
         match self {
             Self::Calm | Self::Ahead => Settings { fault_gap_ms: 0, ..storm },
             Self::Storm => storm,
+            Self::Timers => Settings { clients: 0, ..storm },
             Self::Notifications | Self::Agents | Self::Offline => {
                 Settings { clients: 0, fault_gap_ms: 9_000, ..storm }
             }

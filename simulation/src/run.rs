@@ -3,7 +3,7 @@
 use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, hosts, loans, notified, workflows};
+use crate::invariants::{self, Judgement, hosts, loans, notified, timers, workflows};
 use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::trace::TraceDigest;
@@ -71,6 +71,10 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
     if profile == Profile::Workflows {
         violations.extend(workflows::violations(&evidence));
         shortfalls.extend(workflows::shortfalls(&evidence));
+    }
+    if profile == Profile::Timers {
+        violations.extend(timers::violations(&evidence));
+        shortfalls.extend(timers::shortfalls(&evidence));
     }
     if profile.has_agents() {
         violations.extend(hosts::violations(&evidence));

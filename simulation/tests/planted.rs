@@ -21,7 +21,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
         Profile::Notifications => 10_000,
-        Profile::Workflows => 20_000,
+        Profile::Workflows | Profile::Timers => 20_000,
         Profile::Offline if plant == Plant::Program(Bug::FiredLentOccurrence) => 10_000,
         Profile::Offline => 40_000,
         // The other bugs of agents need a long silence under one leader.
@@ -262,4 +262,29 @@ fn a_lent_start_that_is_not_in_the_ledger_is_found() {
 #[test]
 fn a_returned_occurrence_that_never_fires_is_found() {
     check_found(Plant::Program(Bug::DroppedReturnedOccurrence), Profile::Offline, 1, &["lent-returned"]);
+}
+
+#[test]
+fn a_cancelled_timer_that_fires_is_found() {
+    check_found(Plant::Program(Bug::KeptCancelledTimer), Profile::Timers, 1, &["timer-once"]);
+}
+
+#[test]
+fn a_replaced_timer_that_fires_is_found() {
+    check_found(Plant::Program(Bug::KeptReplacedTimer), Profile::Timers, 1, &["timer-once"]);
+}
+
+#[test]
+fn a_timer_that_is_postponed_beyond_max_delay_is_found() {
+    check_found(Plant::Program(Bug::EndlessDebounce), Profile::Timers, 1, &["timer-time"]);
+}
+
+#[test]
+fn an_exceeded_rate_is_found() {
+    check_found(Plant::Program(Bug::ForgottenStarts), Profile::Timers, 1, &["rate"]);
+}
+
+#[test]
+fn a_key_above_its_concurrency_is_found() {
+    check_found(Plant::Program(Bug::FreedKey), Profile::Timers, 1, &["per-key"]);
 }

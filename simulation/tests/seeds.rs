@@ -72,6 +72,11 @@ fn offline_seeds_pass() {
     check_passes(Profile::Offline);
 }
 
+#[test]
+fn timer_seeds_pass() {
+    check_passes(Profile::Timers);
+}
+
 /// A full run, so that it must also meet the coverage minimums.
 #[test]
 fn notification_seeds_pass_and_cover_every_case() {

@@ -1,8 +1,12 @@
 //! `pool` and `limit`: resource pools and concurrency limits.
 
 use clap::{Args, Subcommand};
+use escapement_documents::tasks::parse_rate;
+use escapement_domain::limits::CAPACITY_MAX;
+use escapement_domain::rate::Rate;
 use escapement_responses::limits::gate::{Holder, Limit, Pool};
-use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity};
+use escapement_service::limits::gate_input::PoolCapacity;
+use serde_json::json;
 
 use super::client::{Client, Request};
 use super::failure::Failure;
@@ -19,10 +23,11 @@ A task requests shares of pools: \"resources\": {\"staging\": 1}. An execution g
 
 const PUT_LIMIT_EXAMPLES: &str = "Examples:
   escapement limit put label team=qa --max-concurrent 5
+  escapement limit put label api=mail --rate 100/s
   escapement limit put queue ios --max-concurrent 2
   escapement limit put tenant acme --max-concurrent 200
 
-The limit for a single task is set in its definition: \"max_concurrent\": 2, with \"overlap\": \"allow\". Executions over a limit wait in the queue; `escapement execution show` shows the reason.";
+`put` replaces the whole limit: an omitted option is unlimited. The limit for a single task is set in its definition: \"max_concurrent\": 2, with \"overlap\": \"allow\". Executions over a limit wait in the queue; `escapement execution show` shows the reason.";
 
 const LIST_EXAMPLES: &str = "\
 Examples:
@@ -53,14 +58,18 @@ pub(super) enum PoolCommand {
 /// Commands on limits.
 #[derive(Debug, Subcommand)]
 pub(super) enum LimitCommand {
-    /// Limit concurrent executions by label, queue or tenant
+    /// Limit the concurrency or rate of executions by label, queue or tenant
     #[command(after_long_help = PUT_LIMIT_EXAMPLES)]
     Put {
         #[command(flatten)]
         limit: LimitName,
         /// Maximum number of concurrent executions
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
-        max_concurrent: u32,
+        #[arg(required_unless_present = "rate")]
+        max_concurrent: Option<u32>,
+        /// Maximum number of attempts that start within any period, such as `100/s` or `5/10m`
+        #[arg(long, value_name = "N/PERIOD", value_parser = parse_rate)]
+        rate: Option<Rate>,
     },
     /// List limits
     List(ListOptions),
@@ -128,13 +137,17 @@ impl PoolCommand {
 impl LimitCommand {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Put { limit, max_concurrent } => {
-                let request =
-                    Request::put(limit.path()).with_fresh_key()?.json(&LimitCapacity { max_concurrent })?;
+            Self::Put { limit, max_concurrent, rate } => {
+                // Nodes of earlier releases do not know `rate`.
+                let mut body = json!({ "max_concurrent": max_concurrent.unwrap_or(CAPACITY_MAX) });
+                if let Some(rate) = rate {
+                    body["rate"] = rate.to_string().into();
+                }
+                let request = Request::put(limit.path()).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |limit: &Limit, _| {
                     let Limit { kind, name, running, .. } = limit;
-                    let maximum = limit.capacity.max_concurrent;
-                    format!("saved limit of {kind} {name}: at most {maximum} concurrent; {running} running\n")
+                    let maximum = bounds(concurrency(limit), limit.rate.as_deref());
+                    format!("saved limit of {kind} {name}: at most {maximum}; {running} running\n")
                 })
             }
             Self::List(options) => screen.list(&client.execute(&options.request("limits")).await?, limits),
@@ -149,6 +162,17 @@ impl LimitCommand {
             }
         }
     }
+}
+
+/// The concurrency of a limit; `None` if it has only a rate.
+fn concurrency(limit: &Limit) -> Option<u32> {
+    Some(limit.max_concurrent).filter(|most| *most < CAPACITY_MAX || limit.rate.is_none())
+}
+
+/// Describes a concurrency and a rate, such as `5 concurrent and 100/s`.
+pub(super) fn bounds(max_concurrent: Option<u32>, rate: Option<&str>) -> String {
+    let concurrent = max_concurrent.map(|most| format!("{most} concurrent"));
+    Vec::from_iter(concurrent.as_deref().into_iter().chain(rate)).join(" and ")
 }
 
 fn pools(pools: &[Pool], zone: Zone) -> String {
@@ -176,13 +200,14 @@ fn limits(limits: &[Limit], zone: Zone) -> String {
         return "no limits; create one with `escapement limit put KIND NAME --max-concurrent N`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
-    let mut table = Table::new(["KIND", "NAME", ">MAX CONCURRENT", ">RUNNING", ">QUEUED", &changed])
+    let mut table = Table::new(["KIND", "NAME", ">MAX CONCURRENT", ">RATE", ">RUNNING", ">QUEUED", &changed])
         .narrowing(&[Narrow::Hide("CHANGED")]);
     for limit in limits {
         table.row([
             limit.kind.to_string(),
             limit.name.clone(),
-            limit.capacity.max_concurrent.to_string(),
+            concurrency(limit).map(|most| most.to_string()).unwrap_or_default(),
+            limit.rate.clone().unwrap_or_default(),
             limit.running.to_string(),
             limit.waiting.to_string(),
             short_time(&limit.updated_at, zone),
@@ -207,7 +232,8 @@ fn limit_sheet(limit: &Limit, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("kind", limit.kind.as_str());
     sheet.line("name", &limit.name);
-    sheet.line("max concurrent", limit.capacity.max_concurrent.to_string());
+    sheet.line("max concurrent", concurrency(limit).map(|most| most.to_string()).unwrap_or_default());
+    sheet.line("rate", limit.rate.clone().unwrap_or_default());
     sheet.line("running", limit.running.to_string());
     sheet.line("queued", limit.waiting.to_string());
     sheet.line("version", limit.version.to_string());

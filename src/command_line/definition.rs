@@ -55,6 +55,15 @@ pub(super) struct DefinitionOptions {
     /// Run when an event with this name is published
     #[arg(long, value_name = "NAME", group = "trigger", help_heading = "When it runs")]
     on_event: Option<String>,
+    /// Run for each timer that `timer set` or the API sets
+    #[arg(long, group = "trigger", help_heading = "When it runs")]
+    timer: bool,
+    /// With --at: delete the task this long after it has finished; `none` keeps it
+    #[arg(long, value_name = "DURATION")]
+    delete_after: Option<String>,
+    /// How long its ended executions are kept; `none` restores the nodes' setting
+    #[arg(long, value_name = "DURATION")]
+    keep_executions: Option<String>,
     /// IANA time zone of --cron and --rrule (UTC by default) or --at (the local zone by default)
     #[arg(long, value_name = "ZONE", help_heading = "When it runs")]
     timezone: Option<String>,
@@ -215,11 +224,7 @@ impl DefinitionOptions {
             value.iter().for_each(|value| task.set(name, value));
         }
         self.timeout_warning(task).into_iter().for_each(note);
-        match self.deadline.as_deref() {
-            Some("none") => drop(task.0.remove("deadline")),
-            Some(deadline) => task.set("deadline", &deadline),
-            None => {}
-        }
+        self.put_durations(task);
         if !self.pool.is_empty() {
             task.within("resources", |pools| {
                 self.pool.iter().for_each(|(name, shares)| pools.set(name, shares))
@@ -236,19 +241,28 @@ impl DefinitionOptions {
         Ok(())
     }
 
+    fn put_durations(&self, task: &mut Fields) {
+        for (name, span) in [
+            ("deadline", &self.deadline),
+            ("delete_after", &self.delete_after),
+            ("keep_executions", &self.keep_executions),
+            ("lost_after", &self.lost_after),
+            ("offline", &self.offline),
+        ] {
+            match span.as_deref() {
+                Some("none") => drop(task.0.remove(name)),
+                Some(span) => task.set(name, &span),
+                None => {}
+            }
+        }
+    }
+
     fn put_hosts(&self, task: &mut Fields) -> Result<(), Failure> {
         if let Some(selector) = self.hosts.selector()? {
             let present = task.read("hosts").unwrap_or_default();
             task.set("hosts", &self.hosts.document(&selector, present));
         } else if self.hosts.is_given() {
             task.0.remove("hosts");
-        }
-        for (name, span) in [("lost_after", &self.lost_after), ("offline", &self.offline)] {
-            match span.as_deref() {
-                Some("none") => drop(task.0.remove(name)),
-                Some(span) => task.set(name, &span),
-                None => {}
-            }
         }
         Ok(())
     }
@@ -276,6 +290,7 @@ impl DefinitionOptions {
             .or_else(|| of(&self.every, "interval", "every"))
             .or_else(|| of(&at, "once", "at"))
             .or_else(|| of(&self.on_event, "event", "name"))
+            .or_else(|| self.timer.then(|| json!({ "type": "timer" })))
             .or_else(|| (!after.is_empty()).then(|| json!({ "type": "after", "tasks": after })));
         self.prepare_zoned_trigger(task);
         given.iter().for_each(|trigger| task.merge("trigger", trigger));
@@ -476,6 +491,7 @@ mod tests {
         options.put_trigger(&mut task, &options.after.iter().map(ToString::to_string).collect::<Vec<_>>())?;
         options.put_action(&mut task)?;
         options.put_hosts(&mut task)?;
+        options.put_durations(&mut task);
         Ok(task.read(part).unwrap_or_default())
     }
 

@@ -3,14 +3,15 @@
 //!
 //! Does not contain: classifying occurrences, which is in the `audit` module.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_audit::Archive;
-use escapement_audit::fires::{Fire, FiresOptions, Range, Totals, archived_fires};
+use escapement_audit::fires::{FiresOptions, Range, Totals, archived_fires};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, AuditedHosts, FireTotals};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::client::{Client, Request};
 use super::connection::Output;
@@ -24,9 +25,10 @@ use super::table::{Narrow, Table, visible};
 const PAGE: u32 = 1_000;
 
 /// The outcomes of the occurrences in a time range.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub(super) struct FireReconciliation {
-    items: Vec<WithJson<AuditedFire>>,
+    /// Each is an [`AuditedFire`]. There can be millions, and their text is the smallest form.
+    items: Vec<Box<RawValue>>,
     totals: WithJson<FireTotals>,
     as_of: String,
 }
@@ -49,8 +51,7 @@ impl FireReconciliation {
                 .query("tenant", tenant.as_ref())
                 .query("limit", Some(PAGE))
                 .query("cursor", cursor.as_ref());
-            let page: AuditedFires<WithJson<AuditedFire>, WithJson<FireTotals>> =
-                client.fetch(&request).await?;
+            let page: AuditedFires<Box<RawValue>, WithJson<FireTotals>> = client.fetch(&request).await?;
             cursor = page.next_cursor.filter(|_| !page.items.is_empty());
             items.extend(page.items);
             if cursor.is_none() {
@@ -64,63 +65,60 @@ impl FireReconciliation {
         let mut progress = Progress::new("events read");
         let (as_of, tenants) = archived_fires(archive, &options, &mut |done, all| progress.show(done, all))?;
         progress.finish();
-        let all: Vec<Fire> = tenants.iter().flat_map(|tenant| tenant.fires.iter().cloned()).collect();
+        let mut totals = Totals::default();
+        tenants.iter().flat_map(|tenant| &tenant.fires).for_each(|fire| totals.add(fire));
         let items = tenants
             .iter()
             .flat_map(|tenant| tenant.fires.iter().map(|fire| AuditedFire::of(fire, &tenant.tenant)));
         Ok(Self {
-            items: items.map(WithJson::new).collect::<Result<_, _>>()?,
-            totals: WithJson::new(Totals::of(&all).into())?,
+            items: items
+                .map(|fire| to_raw_value(&fire).map_err(Failure::stopped))
+                .collect::<Result<_, _>>()?,
+            totals: WithJson::new(totals.into())?,
             as_of: as_of.to_string(),
         })
     }
 
-    /// Prints the reconciliation. Fails if any occurrence was missed or has two outcomes, or a host has no outcome or two.
+    fn fires(&self) -> impl Iterator<Item = Result<AuditedFire, Failure>> {
+        self.items.iter().map(|item| serde_json::from_str(item.get()).map_err(Failure::stopped))
+    }
+
+    /// Prints the reconciliation. Fails if any occurrence was missed or the log is inconsistent.
     pub(super) fn show(self, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let mut findings = Findings::default();
+        for fire in self.fires() {
+            findings.add(&fire?, &self.as_of);
+        }
         match screen.output {
-            Output::Json => {
-                let output = json!({ "items": self.items, "totals": self.totals, "as_of": self.as_of });
-                screen.line(&output.to_string())?;
-            }
-            Output::Table => screen.text(&self.table())?,
+            Output::Json => screen.line(&serde_json::to_string(&self).map_err(Failure::stopped)?)?,
+            Output::Table => screen.text(&self.table(&findings)?)?,
         }
-        if self.totals.unexpected > 0 {
-            note(
-                "some fires match no definition or should have been skipped; they may have been scheduled with different time zone data than this program has",
-            );
+        for text in findings.warnings.iter().chain(&findings.discrepancies) {
+            note(text);
         }
-        let mut hosts = self.items.iter().flat_map(|fire| &fire.hosts).flat_map(|step| &step.exceptions);
-        let has_discrepancy = hosts.any(|host| host.is_discrepancy);
-        if has_discrepancy {
-            note(
-                "the log records no outcome, or more than one, for some hosts: see `missing` and `duplicate`",
-            );
-        }
-        let has_duplicate = self.items.iter().any(|fire| fire.reason.as_deref() == Some("duplicate"));
-        if has_duplicate {
-            note("the log records more than one outcome for some lent occurrences: see `duplicate`");
-        }
-        if self.totals.missed == 0 && !has_discrepancy && !has_duplicate {
+        if self.totals.missed == 0 && findings.discrepancies.is_empty() {
             Ok(())
         } else {
             Err(Failure::Reported)
         }
     }
 
-    fn table(&self) -> String {
-        let mut table =
-            Table::new(["OCCURRENCE", "TASK", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"])
-                .narrowing(&[Narrow::IdEnd("TASK"), Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION")]);
-        for fire in &self.items {
-            table.row([
-                fire.at.clone(),
-                fire.task_id.clone(),
-                fire.status.clone(),
+    fn table(&self, findings: &Findings) -> Result<String, Failure> {
+        let headers = ["OCCURRENCE", "TASK", "STATUS", "REASON", ">LATE MS", "EXECUTION", ">LOG INDEX"];
+        let mut table = Table::new(headers.into_iter().chain(findings.has_timers.then_some("TIMER")))
+            .narrowing(&[Narrow::IdEnd("TASK"), Narrow::Hide("LOG INDEX"), Narrow::Hide("EXECUTION")]);
+        for fire in self.fires() {
+            let fire = fire?;
+            let cells = [
+                fire.at,
+                fire.task_id,
+                fire.status,
                 or_empty(&fire.reason),
                 or_empty(&fire.lateness_ms),
                 or_dash(&fire.execution_id),
                 or_dash(&fire.log_index),
-            ]);
+            ];
+            table.row(cells.into_iter().chain(fire.timer_key));
         }
         let FireTotals { on_time, late, delayed_by_overlap, skipped, missed, pending, unexpected } =
             *self.totals;
@@ -129,24 +127,60 @@ impl FireReconciliation {
              {missed} missed, {pending} pending, {unexpected} unexpected"
         );
         let listed = if table.is_empty() { String::new() } else { format!("{table}\n") };
-        let steps =
-            self.items.iter().flat_map(|fire| fire.hosts.iter().map(move |step| hosts_text(fire, step)));
-        let hosts: String = steps.chain(self.unreported_lines()).collect();
-        let gap = if hosts.is_empty() { "" } else { "\n" };
-        format!("{listed}{hosts}{gap}{totals}; as of {}\n", self.as_of)
-    }
-
-    /// A line for each host with lent occurrences that are due and not reported.
-    fn unreported_lines(&self) -> Vec<String> {
-        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        // Timestamps have a fixed width, so their text sorts by time.
-        let due = self.items.iter().filter(|fire| fire.status == "pending" && fire.at <= self.as_of);
-        for host in due.filter_map(|fire| fire.lent_to.as_deref()) {
-            *counts.entry(host).or_default() += 1;
+        let mut hosts = findings.hosts.clone();
+        for (host, count) in &findings.unreported {
+            hosts += &visible(&format!("waiting for host {host}: {count} due and not reported"));
+            hosts.push('\n');
         }
-        let line =
-            |(host, count)| visible(&format!("waiting for host {host}: {count} due and not reported")) + "\n";
-        counts.into_iter().map(line).collect()
+        let gap = if hosts.is_empty() { "" } else { "\n" };
+        Ok(format!("{listed}{hosts}{gap}{totals}; as of {}\n", self.as_of))
+    }
+}
+
+/// What is printed besides the rows and their totals.
+#[derive(Default)]
+struct Findings {
+    has_timers: bool,
+    /// The lines about runs on each host.
+    hosts: String,
+    /// For each host, the number of lent occurrences that are due and not reported.
+    unreported: BTreeMap<String, usize>,
+    warnings: BTreeSet<&'static str>,
+    /// Notes that make the command fail.
+    discrepancies: BTreeSet<&'static str>,
+}
+
+impl Findings {
+    fn add(&mut self, fire: &AuditedFire, as_of: &str) {
+        self.has_timers |= fire.timer_key.is_some();
+        self.hosts.extend(fire.hosts.iter().map(|step| hosts_text(fire, step)));
+        // Timestamps have a fixed width, so their text sorts by time.
+        if let Some(host) = fire.lent_to.as_ref().filter(|_| fire.status == "pending" && *fire.at <= *as_of) {
+            *self.unreported.entry(host.clone()).or_default() += 1;
+        }
+        if fire.hosts.iter().flat_map(|step| &step.exceptions).any(|host| host.is_discrepancy) {
+            self.discrepancies.insert(
+                "the log records no outcome, or more than one, for some hosts: see `missing` and `duplicate`",
+            );
+        }
+        let (notes, text) = match (&*fire.status, fire.reason.as_deref()) {
+            ("unexpected", _) if fire.timer_key.is_some() => {
+                (&mut self.discrepancies, "the log is inconsistent about some timers: see `unexpected`")
+            }
+            (_, Some("duplicate")) => (
+                &mut self.discrepancies,
+                "the log records more than one outcome for some lent occurrences: see `duplicate`",
+            ),
+            ("unexpected", _) => (
+                &mut self.warnings,
+                "some fires match no definition or should have been skipped; they may have been scheduled with different time zone data than this program has",
+            ),
+            (_, Some("overdue")) => {
+                (&mut self.warnings, "some timers are due and have not fired yet: see `overdue`")
+            }
+            _ => return,
+        };
+        notes.insert(text);
     }
 }
 
@@ -170,6 +204,7 @@ fn hosts_text(fire: &AuditedFire, hosts: &AuditedHosts) -> String {
 #[cfg(test)]
 mod tests {
     use chrono_tz::Tz;
+    use serde_json::json;
 
     use super::super::fixtures::read;
     use super::super::zone::Zone;
@@ -213,6 +248,17 @@ mod tests {
             );
             assert!(text.contains(&expected), "{text}");
             assert_eq!(succeeded, !is_discrepancy);
+        }
+    }
+
+    #[test]
+    fn a_timer_is_listed_with_its_key_and_an_unexpected_one_is_a_failure() {
+        for status in ["skipped", "unexpected"] {
+            let fire = json!({ "tenant": "acme", "at": "noon", "task_id": "t", "status": status, "timer_key": "order-7" });
+            let (text, succeeded) =
+                show(FireReconciliation { items: vec![read(fire)], ..reconciliation(0) }, Output::Table);
+            assert!(text.contains("  TIMER\n") && text.contains("  order-7\n"), "{text}");
+            assert_eq!(succeeded, status == "skipped");
         }
     }
 

@@ -45,6 +45,7 @@ escapement notification replay ops --after 1200
 escapement notification delete ops
 escapement alert list
 escapement alert delete slow
+escapement timer list remind
 escapement hook list
 escapement hook show github
 escapement hook rotate github

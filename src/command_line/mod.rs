@@ -102,6 +102,7 @@ mod terminal;
 mod test_results;
 mod text_style;
 mod time_input;
+mod timer;
 mod token;
 mod user;
 mod vectors;

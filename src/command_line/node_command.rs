@@ -8,7 +8,8 @@ use super::screen::Screen;
 use super::task::{self, TaskCommand};
 use super::{
     alert, apply, approval, breaker, calendar, cluster, concurrency, execution, export, legal_hold, logs,
-    notification, overview, publication, quota, report, run, secret, statistics, tenant, test_results, user,
+    notification, overview, publication, quota, report, run, secret, statistics, tenant, test_results, timer,
+    user,
 };
 
 #[derive(Debug, Subcommand)]
@@ -35,6 +36,9 @@ pub(super) enum NodeCommand {
     /// Disable and enable users and service accounts
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Set, cancel and list the timers of a task
+    #[command(subcommand)]
+    Timer(timer::TimerCommand),
     /// Manage legal holds, which exempt history from retention
     #[command(subcommand)]
     LegalHold(legal_hold::LegalHoldCommand),
@@ -111,6 +115,7 @@ impl NodeCommand {
             Self::Calendar(command) => command.run(client, screen).await,
             Self::Secret(command) => command.run(client, screen).await,
             Self::User(command) => command.run(client, screen).await,
+            Self::Timer(command) => command.run(client, screen).await,
             Self::LegalHold(command) => command.run(client, screen).await,
             Self::Notification(command) => command.run(client, screen).await,
             Self::Alert(command) => command.run(client, screen).await,

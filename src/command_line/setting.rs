@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::words::Words as _;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
@@ -203,6 +204,9 @@ impl Setting {
         fields.retain(|name, value| {
             !value.is_null() && (required.contains(&name.as_str()) || defaults[name] != *value)
         });
+        if self.id.kind == SettingKind::Limit && fields.contains_key("rate") {
+            fields.retain(|name, value| name != "max_concurrent" || *value != CAPACITY_MAX);
+        }
         if let Some(Value::Object(scope)) = fields.get_mut("tasks") {
             scope.retain(|name, value| defaults["tasks"][name] != *value);
         }
@@ -222,7 +226,7 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
         SettingKind::Calendar => json!(CalendarDefinition::from(calendar(node)?)),
         SettingKind::Pool => json!({ "capacity": gate_input::capacity(node, "capacity", "a pool")? }),
         SettingKind::Limit => {
-            json!({ "max_concurrent": gate_input::capacity(node, "max_concurrent", "a limit")? })
+            json!(json::read::document(node, gate_input::LimitCapacity::read)?)
         }
         SettingKind::Notification => {
             let input = notification(node)?;

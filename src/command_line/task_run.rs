@@ -44,19 +44,34 @@ pub(super) struct RunOptions {
     follow: bool,
 }
 
-fn parse_assignment(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as database=crm")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
+/// The values of `--param`.
+pub(super) fn by_name(parameters: &[(String, String)]) -> Result<BTreeMap<&str, &str>, Failure> {
+    let mut given = BTreeMap::new();
+    for (name, text) in parameters {
+        if given.insert(name.as_str(), text.as_str()).is_some() {
+            return Err(Failure::Usage(format!("--param: `{}` is given twice", visible(name))));
+        }
+    }
+    Ok(given)
+}
+
+/// Converts values to the types of their schemas.
+pub(super) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<&str, &str>) -> Json {
+    let values = given.iter().map(|(name, text)| {
+        let schema = declared.get(*name).unwrap_or(&Value::Null);
+        ((*name).to_owned(), Json::Plain(typed_value(schema, text)))
+    });
+    Json::Object(values.collect())
+}
+
 impl RunOptions {
     pub(super) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let mut given = BTreeMap::new();
-        for (name, text) in &self.parameters {
-            if given.insert(name.as_str(), text.as_str()).is_some() {
-                return Err(Failure::Usage(format!("--param: `{}` is given twice", visible(name))));
-            }
-        }
+        let given = by_name(&self.parameters)?;
         let waits = self.wait || self.follow;
         if given.is_empty() && !waits {
             return self.tasks.run(&TaskOperation::Run, client, screen).await;
@@ -172,11 +187,7 @@ async fn start(
 ) -> Result<ApiResponse, Failure> {
     let mut request = Request::post(task.path(&["run"])).with_fresh_key()?;
     if !given.is_empty() {
-        let values = given.iter().map(|(name, text)| {
-            let schema = declared.get(*name).unwrap_or(&Value::Null);
-            ((*name).to_owned(), Json::Plain(typed_value(schema, text)))
-        });
-        request = request.body(format!(r#"{{"parameters":{}}}"#, Json::Object(values.collect())));
+        request = request.body(format!(r#"{{"parameters":{}}}"#, typed_values(declared, given)));
     }
     client.execute(&request).await
 }

@@ -177,6 +177,8 @@ pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     sheet.line("offline", or_empty(&definition.offline));
     sheet.line("loan", or_empty(&task.loan.as_ref().map(|it| loan(it, zone))));
     sheet.line("not lent because", or_empty(&task.no_loan_reason));
+    sheet.line("delete after", or_empty(&definition.delete_after));
+    sheet.line("keep executions", or_empty(&definition.keep_executions));
     sheet.line("timeout", &definition.timeout);
     sheet.line("deadline", or_empty(&definition.deadline));
     sheet.line("retry", json_text(&definition.retry));
@@ -192,6 +194,10 @@ pub(super) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     sheet.line("starts", exact_time(&definition.start_at, zone));
     sheet.line("ends", exact_time(&definition.end_at, zone));
     sheet.line("runs at once", or_empty(&definition.max_concurrent));
+    if let Some(per_key) = &definition.per_key {
+        let bounds = super::concurrency::bounds(per_key.max_concurrent, per_key.rate.as_deref());
+        sheet.line("per key", format!("at most {bounds} for each {}", per_key.parameter));
+    }
     sheet.line("runs at most", or_empty(&definition.max_runs));
     sheet.line("pause after", or_empty(&definition.pause_after_failures));
     sheet.line("tenant", &task.tenant);

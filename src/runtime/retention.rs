@@ -2,15 +2,16 @@
 //!
 //! Each node prunes its own data in small batches, so that nothing is blocked for long.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
-use escapement_domain::identifier::TenantId;
+use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Tenant;
-use escapement_domain::timestamp::Span;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_node::clock::SystemClock;
 
 use crate::config::{ExecutionConfig, KeepEvents};
@@ -25,6 +26,10 @@ const PRUNE_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 const ROLL_UP_DELAY: Duration = Duration::from_secs(60);
 /// The interval between updates of the rollups.
 const ROLL_UP_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Minimum interval between searches for tasks with their own `keep_executions`.
+const TASKS_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// The interval between those searches as a multiple of their duration, which grows with the number of tasks.
+const TASKS_INTERVAL_FACTOR: u32 = 200;
 /// Pruning runs per retention period.
 const RUNS_PER_PERIOD: u32 = 10;
 
@@ -43,7 +48,11 @@ impl Retention {
 
     /// Prunes, and maintains the rollups of what remains, for the lifetime of the node.
     pub(super) async fn run(self, machine: Arc<Machine>, projections: Projections) {
-        tokio::join!(self.prune_periodically(&machine, &projections), roll_up_periodically(&projections));
+        tokio::join!(
+            self.prune_periodically(&machine, &projections),
+            prune_tasks_periodically(&machine, &projections),
+            roll_up_periodically(&projections)
+        );
     }
 
     async fn prune_periodically(self, machine: &Machine, projections: &Projections) {
@@ -71,12 +80,14 @@ impl Retention {
         let now = clock.now();
         let mut all = Pruned::default();
         let holds = machine.read(|state| state.legal_holds().clone());
+        let own = own_retentions(machine).await;
+        all.executions += prune_tasks(&own, machine, projections, now).await?;
         // Many attempts share one output file, so any legal hold keeps all output.
         let output = if holds.is_empty() { span(self.output) } else { Span(i64::MAX.unsigned_abs()) };
         loop {
             let pruned = projections
                 .prune(now, (span(self.executions), output), PRUNE_BATCH_SIZE, |tenant, task| {
-                    holds.covers_task(tenant, task)
+                    holds.covers_task(tenant, task) || own.contains_key(&(tenant, task))
                 })
                 .map_err(|error| error.to_string())?;
             all.executions += pruned.executions;
@@ -86,6 +97,53 @@ impl Retention {
             }
             tokio::task::yield_now().await;
         }
+    }
+}
+
+/// The `keep_executions` of the tasks that set it and have run.
+async fn own_retentions(machine: &Machine) -> BTreeMap<(TenantId, TaskId), Span> {
+    let mut found = BTreeMap::new();
+    for chunk in
+        (0..).map_while(|index: usize| machine.read(|state| state.tasks().chunks().get(index).cloned()))
+    {
+        let tasks = chunk.0.iter().flatten().filter(|task| task.activity.last_execution.is_some());
+        found.extend(tasks.filter_map(|task| Some(((task.tenant, task.id), task.rules.keep_executions?))));
+        tokio::task::consume_budget().await;
+    }
+    found
+}
+
+async fn prune_tasks(
+    own: &BTreeMap<(TenantId, TaskId), Span>,
+    machine: &Machine,
+    projections: &Projections,
+    now: Timestamp,
+) -> Result<usize, String> {
+    let mut removed = 0;
+    for (&(tenant, task), keep) in own {
+        if !machine.read(|state| state.legal_holds().covers_task(tenant, task)) {
+            removed += projections
+                .prune_task(tenant, task, now.minus(*keep))
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        tokio::task::consume_budget().await;
+    }
+    Ok(removed)
+}
+
+async fn prune_tasks_periodically(machine: &Machine, projections: &Projections) {
+    let mut took = Duration::ZERO;
+    loop {
+        tokio::time::sleep((took * TASKS_INTERVAL_FACTOR).clamp(TASKS_INTERVAL_MIN, PRUNE_INTERVAL_MAX))
+            .await;
+        let began = SystemClock.monotonic();
+        if let Err(error) =
+            prune_tasks(&own_retentions(machine).await, machine, projections, SystemClock.now()).await
+        {
+            tracing::warn!(%error, "cannot prune the executions of tasks with keep_executions");
+        }
+        took = SystemClock.monotonic().saturating_sub(began);
     }
 }
 

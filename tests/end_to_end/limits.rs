@@ -484,3 +484,31 @@ fn a_low_priority_execution_starts_after_a_hundred_have_overtaken_it() {
     // It starts right after the blocker and the hundred that overtook it.
     assert_eq!(started.iter().position(|(_, id)| **id == json!(waits)), Some(1 + OVERTAKES_MAX));
 }
+
+#[test]
+fn rates_of_limits_and_keys_delay_long_polls_and_survive_an_export() {
+    let development = Development::start();
+    let api = development.api();
+    run_cli(&api, &["limit", "put", "label", "api=mail", "--rate", "1/500ms"], None).expect(0);
+    assert_eq!(api.get("/api/limits/label/api=mail")["max_concurrent"], 1_000_000);
+    let fields = json!({ "labels": { "api": "mail" }, "parameters": { "to": { "type": "string" } },
+                         "per_key": { "parameter": "to", "max_concurrent": 1, "rate": "1/h" } });
+    let start = format!("/api/scheduled-tasks/{}/run", api.create_id(&with(queued("mail", "mail"), fields)));
+    let mail = |to: &str| text(&api.post(&start, &json!({ "parameters": { "to": to } })).expect(202), "id");
+    let [ann, again, bob] = ["ann", "ann", "bob"].map(mail);
+    let leased = [&ann, &bob].map(|id| {
+        let mut leased = lease(&api, "mail", &json!({ "worker": "w", "max": 5, "wait": "20s" }));
+        assert_eq!((leased.len(), &text(&leased[0], "id")), (1, id));
+        leased.remove(0)
+    });
+    let reason = || text(&execution(&api, &again), "waiting_for");
+    assert!(reason().contains("per_key.max_concurrent: 1"), "{}", reason());
+    let [first, second] = leased.map(|leased| millis(&succeed(&api, &leased)["started_at"]));
+    assert!((500..10_000).contains(&(second - first)), "the poll ends after one period: {first}, {second}");
+    assert!(reason().contains("per_key.rate: 1/h"), "{}", reason());
+    let exported = run_cli(&api, &["export", "--all"], None).expect(0).out;
+    assert!(exported.contains("1/h") && !exported.contains("1000000"), "{exported}");
+    put(&api, "/api/limits/label/api=mail", &json!({ "rate": "9/s" }));
+    run_cli(&api, &["apply", "-f", "-"], Some(&exported)).expect(0);
+    assert_eq!(api.get("/api/limits/label/api=mail")["rate"], "1/500ms");
+}

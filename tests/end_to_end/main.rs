@@ -106,12 +106,14 @@ mod tasks;
 mod tasks_as_code;
 mod tenants;
 mod test_results;
+mod timers;
 mod tls;
 #[cfg(feature = "otlp")]
 mod traces;
 mod triggers;
 mod upgrades;
 mod user_text;
+mod worker_output;
 mod workflow_guide;
 mod workflow_rights;
 mod workflow_runs;

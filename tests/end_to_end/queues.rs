@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
@@ -441,4 +442,35 @@ fn a_waiting_worker_is_woken_when_its_queue_is_resumed_or_a_pool_share_is_releas
     );
     succeed(&api, &leased[0]);
     until("the queue is drained", || api.get("/api/queues/suites")["drained"] == true);
+}
+
+#[test]
+fn a_lease_has_the_task_name_the_parameters_and_the_timer_key() {
+    let development = Development::start();
+    let api = development.api();
+    let fields = json!({ "trigger": { "type": "timer" }, "parameters": { "order": { "type": "integer" } } });
+    let task = api.create_id(&with(queued("remind", "shop"), fields));
+    let next = || {
+        let leased = lease(&api, "shop", &json!({ "worker": "w", "wait": "30s" })).remove(0);
+        json!(["task_name", "parameters", "timer_key"].map(|field| leased.get(field).expect(field)))
+    };
+    let timers = json!([{ "key": "order-7", "in": "1s", "parameters": { "order": 7 } }]);
+    assert_eq!(api.post(&format!("/api/scheduled-tasks/{task}/timers/bulk"), &timers).json()["created"], 1);
+    assert_eq!(next(), json!(["remind", { "order": 7 }, "order-7"]));
+    run(&api, &api.create_id(&queued("plain", "shop")));
+    assert_eq!(next(), json!(["plain", null, null]));
+}
+
+#[test]
+fn an_id_token_has_the_fencing_token_of_its_attempt() {
+    let cluster = Cluster::start(1);
+    let (api, target) = (cluster.any(), Target::start());
+    let mut definition = call("signed", &manual(), &target.url("/ok"));
+    definition["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:billing}}" });
+    await_status(&api, &run(&api, &api.create_id(&definition)), "succeeded");
+    let received = target.calls().remove(0);
+    let claims = received.header("Authorization").split('.').nth(1).expect("a JWT");
+    let claims: Value =
+        serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).expect("Base64")).expect("JSON");
+    assert_eq!(claims["fencing_token"], received.fencing());
 }

@@ -61,6 +61,16 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/scheduled-tasks/{id}/events", "viewer", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/occurrences", "viewer", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/occurrences", "operator", 404, SKIP),
+    ("GET", "/api/scheduled-tasks/{id}/timers", "viewer", 404, ""),
+    ("GET", "/api/scheduled-tasks/{id}/timers/{key}", "viewer", 404, ""),
+    ("PUT", "/api/scheduled-tasks/{id}/timers/{key}", "operator", 404, "{}"),
+    ("DELETE", "/api/scheduled-tasks/{id}/timers/{key}", "operator", 404, ""),
+    ("POST", "/api/scheduled-tasks/{id}/timers/bulk", "operator", 404, "[]"),
+    ("GET", "/api/scheduled-tasks/by-name/{name}/timers", "viewer", 404, ""),
+    ("GET", "/api/scheduled-tasks/by-name/{name}/timers/{key}", "viewer", 404, ""),
+    ("PUT", "/api/scheduled-tasks/by-name/{name}/timers/{key}", "operator", 404, "{}"),
+    ("DELETE", "/api/scheduled-tasks/by-name/{name}/timers/{key}", "operator", 404, ""),
+    ("POST", "/api/scheduled-tasks/by-name/{name}/timers/bulk", "operator", 404, "[]"),
     ("POST", "/api/scheduled-tasks/{id}/backfill", "operator", 404, RANGE),
     ("GET", "/api/scheduled-tasks/{id}/backfills", "viewer", 404, ""),
     ("DELETE", "/api/scheduled-tasks/{id}/backfills/{backfill}", "operator", 404, ""),
@@ -167,6 +177,13 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/scheduled-tasks/{id}/tests/history", "viewer", 400, ""),
     ("POST", "/api/executions/{id}/cancel", "operator", 404, ""),
     ("POST", "/api/executions/{id}/retry", "operator", 404, ""),
+    (
+        "POST",
+        "/api/executions/{id}/output",
+        "operator",
+        404,
+        r#"{"lease_token": "{token}", "from": 0, "lines": []}"#,
+    ),
     ("POST", "/api/executions/{id}/heartbeat", "operator", 404, r#"{"lease_token": "{token}"}"#),
     ("POST", "/api/executions/{id}/progress", "operator", 404, r#"{"lease_token": "{token}", "percent": 1}"#),
     (
@@ -213,8 +230,8 @@ fn too_low((_, pattern, least, ..): &EndpointAccess) -> Option<&'static str> {
         "operator" if *pattern == "/api/dead-letters/retry" => Some("viewer"),
         // An editor may acknowledge the incidents of its own tasks, and this incident does not exist.
         "operator" if pattern.contains("/incidents/") => Some("viewer"),
-        // An editor may delete its own tasks, and no task has this name.
-        "admin" if pattern.contains("/by-name/") => Some("viewer"),
+        // An editor may delete and operate its own tasks, and no task has this name.
+        "admin" | "operator" if pattern.contains("/by-name/") => Some("viewer"),
         // The cluster-admin role alone grants no access to a tenant.
         "viewer" => Some("cluster-admin"),
         "editor" => Some("viewer"),

@@ -420,6 +420,21 @@ pub enum Request {
     Hook(crate::hook::HookRequest, Since<19>),
     /// Changes an agent, a join token, or attempts on agents.
     Agent(crate::agent::AgentRequest, Since<20>),
+    /// Sets, cancels or fires timers.
+    Timer(crate::timer::TimerRequest, Since<21>),
+    /// Deletes the tasks in these slots whose `delete_after` has passed.
+    ExpireTasks(Vec<u32>, Since<21>),
+    /// As [`Request::PutGate`], for a limit that also has a rate.
+    PutRateLimit {
+        /// The limit.
+        gate: ConcurrencyLimit,
+        /// The capacity.
+        capacity: u32,
+        /// The rate.
+        rate: crate::rate::Rate,
+        /// The format version that added this variant.
+        since: Since<21>,
+    },
 }
 
 /// An override of one future occurrence.

@@ -146,6 +146,14 @@ pub const RESOURCES_PER_TASK_MAX: usize = 16;
 pub const FAILURE_THRESHOLD_MAX: u32 = 1_000;
 /// The highest capacity of a pool or limit.
 pub const CAPACITY_MAX: u32 = 1_000_000;
+/// The shortest period of a rate.
+pub const RATE_PERIOD_MIN: Span = Span(100);
+/// The longest period of a rate.
+pub const RATE_PERIOD_MAX: Span = Span::hours(24);
+/// Rate windows that one `RatesRenewed` record advances. Replaying stored records depends on this value.
+pub const WINDOWS_PER_RENEWAL_MAX: usize = 1_024;
+/// Tenants whose rates are renewed before one round of grants.
+pub const RENEWALS_PER_ROUND_MAX: usize = 16;
 /// Targets of one tenant that have breaker state.
 pub const BREAKERS_MAX: usize = 10_000;
 /// Queues of one tenant that are paused.

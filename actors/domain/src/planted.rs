@@ -81,6 +81,16 @@ pub enum Bug {
     UnjournaledLentStart,
     /// The occurrences that passed while a loan was being returned never fire.
     DroppedReturnedOccurrence,
+    /// A cancelled timer stays pending.
+    KeptCancelledTimer,
+    /// A replaced timer stays pending in place of the new one.
+    KeptReplacedTimer,
+    /// Replacing a timer postpones it beyond `max_delay`.
+    EndlessDebounce,
+    /// Renewing a rate forgets starts that are still within its period.
+    ForgottenStarts,
+    /// The end of one attempt frees all slots of its key.
+    FreedKey,
 }
 
 #[cfg(feature = "planted")]

@@ -125,6 +125,8 @@ pub enum Accepted {
     },
     /// All task changes were applied.
     Changed(Box<Changed>),
+    /// Timers were set.
+    Timers(crate::timer::TimerResponse, Since<21>),
 }
 
 /// Why a command was not applied. A rejection is a committed response: repeating the command returns it
@@ -457,6 +459,9 @@ pub enum Rejection {
     /// A request about agents was rejected.
     #[error("{0}")]
     Agent(crate::agent::AgentRejection, Since<20>),
+    /// A request about timers was rejected.
+    #[error("{0}")]
+    Timer(crate::timer::TimerRejection, Since<21>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

@@ -1,4 +1,4 @@
-//! The output of attempts on agents, whose upload may continue after this node has restarted.
+//! The output of attempts on agents and external workers, whose upload may continue after this node has restarted.
 
 use std::io;
 use std::sync::Arc;

@@ -97,6 +97,11 @@ pub(crate) fn run(tenant: TenantId, run: ExecutionId) -> Vec<u8> {
     with_execution(scope(tenant), run)
 }
 
+/// The key prefix of the execution of a timer. A timer's key contains no zero byte.
+pub(crate) fn timer(tenant: TenantId, task: TaskId, timer_key: &str, sequence: u64) -> Vec<u8> {
+    [&stream(tenant, task)[..], timer_key.as_bytes(), &[0], &sequence.to_be_bytes()].concat()
+}
+
 /// Appends an execution id to a prefix.
 pub(crate) fn with_execution(mut prefix: Vec<u8>, execution: ExecutionId) -> Vec<u8> {
     prefix.extend_from_slice(&execution.0.to_be_bytes());

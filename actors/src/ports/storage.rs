@@ -75,7 +75,8 @@ pub enum Tree {
     TaskExecutions,
     /// The tasks of executions that did not succeed by (tenant, status, execution).
     ExecutionStatuses,
-    /// Executions that follow others in the run of a chain by (tenant, run, execution).
+    /// Executions that follow others in the run of a chain by (tenant, run, execution), and those of timers by
+    /// (tenant, task, key, sequence, execution). No task has the id of a run.
     RunExecutions,
     /// Counts for the statistics.
     Statistics,

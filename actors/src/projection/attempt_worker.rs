@@ -31,6 +31,17 @@ pub enum AttemptWorker {
         /// The format version that added this variant.
         since: Since<20>,
     },
+    /// An external worker that has uploaded output.
+    OutsideWithOutput {
+        /// Its self-assigned name.
+        name: Arc<str>,
+        /// The node that stores the output.
+        stored_on: NodeId,
+        /// Whether another node stored it before.
+        has_moved: bool,
+        /// The format version that added this variant.
+        since: Since<21>,
+    },
 }
 
 impl AttemptWorker {
@@ -38,10 +49,16 @@ impl AttemptWorker {
     #[must_use]
     pub fn storing_node(&self) -> Option<NodeId> {
         match self {
-            Self::Node(node) => Some(*node),
+            Self::Node(node) | Self::OutsideWithOutput { stored_on: node, .. } => Some(*node),
             Self::Agent { stored_on, .. } => *stored_on,
             Self::Outside(_) | Self::Cluster(_) => None,
         }
+    }
+
+    /// Whether another node stored the attempt's output before.
+    #[must_use]
+    pub fn has_output_moved(&self) -> bool {
+        matches!(self, Self::Agent { has_moved: true, .. } | Self::OutsideWithOutput { has_moved: true, .. })
     }
 
     /// The name of the host, if an agent ran the attempt.
@@ -49,21 +66,35 @@ impl AttemptWorker {
     pub fn host(&self) -> Option<&str> {
         match self {
             Self::Agent { name, .. } => Some(name),
-            Self::Node(_) | Self::Outside(_) | Self::Cluster(_) => None,
+            Self::Node(_) | Self::Outside(_) | Self::OutsideWithOutput { .. } | Self::Cluster(_) => None,
         }
     }
 
     /// Applies an event to the worker of the attempt with this fencing token.
     pub(super) fn evolve(&mut self, event: &AgentEvent, own_token: u64) {
-        let Self::Agent { stored_on, has_moved, is_unreachable, .. } = self else { return };
         match event {
-            AgentEvent::OutputStored { token, node, .. } if *token == own_token => {
-                *has_moved |= stored_on.replace(*node).is_some_and(|before| before != *node);
-            }
+            AgentEvent::OutputStored { token, node, .. } if *token == own_token => self.store_on(*node),
             AgentEvent::Contact { token, is_reachable, .. } if *token == own_token => {
-                *is_unreachable = !is_reachable;
+                if let Self::Agent { is_unreachable, .. } = self {
+                    *is_unreachable = !is_reachable;
+                }
             }
             _ => {}
+        }
+    }
+
+    fn store_on(&mut self, node: NodeId) {
+        let moved = self.has_output_moved() || self.storing_node().is_some_and(|before| before != node);
+        match self {
+            Self::Agent { stored_on, has_moved, .. } => {
+                *stored_on = Some(node);
+                *has_moved = moved;
+            }
+            Self::Outside(name) | Self::OutsideWithOutput { name, .. } => {
+                let name = name.clone();
+                *self = Self::OutsideWithOutput { name, stored_on: node, has_moved: moved, since: Since };
+            }
+            Self::Node(_) | Self::Cluster(_) => {}
         }
     }
 
@@ -84,7 +115,9 @@ impl fmt::Display for AttemptWorker {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(node) => write!(formatter, "node-{node}"),
-            Self::Outside(name) | Self::Agent { name, .. } => formatter.write_str(name),
+            Self::Outside(name) | Self::OutsideWithOutput { name, .. } | Self::Agent { name, .. } => {
+                formatter.write_str(name)
+            }
             Self::Cluster(_) => formatter.write_str("cluster"),
         }
     }

@@ -229,6 +229,7 @@ impl ExecutionRow {
             Occurrence::Scheduled(_) | Occurrence::Moved(_) => "schedule",
             Occurrence::Manual(_) => "manual",
             Occurrence::Monitor { .. } => "monitor",
+            Occurrence::Timer { .. } => "timer",
             Occurrence::Step { .. } => "step",
             Occurrence::Backfill { .. } => "backfill",
             Occurrence::Event(_) => "event",

@@ -21,6 +21,7 @@ use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
+use super::timers;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
@@ -37,6 +38,8 @@ pub(super) struct Executions {
     /// Separate from the open ones, which may number millions, because each is looked up again when written.
     ended: BTreeMap<Key, Entry>,
     dirty: BTreeSet<Key>,
+    /// The index keys of the executions of timers that are not written yet.
+    pub(super) timers: BTreeSet<Vec<u8>>,
     /// Recently created executions, oldest first. Some may be written already.
     deferred: BTreeMap<TenantId, VecDeque<Deferred>>,
     /// The tick of the last flush.
@@ -107,6 +110,7 @@ impl Executions {
     /// Inserts an entry into the map for its status, replacing any with the same id.
     fn put(&mut self, entry: Entry) {
         let key = (entry.row.tenant, entry.row.id);
+        self.timers.extend(timers::index_key(&entry.row));
         if entry.row.status.is_final() {
             self.open.remove(&key);
             self.ended.insert(key, entry);
@@ -181,6 +185,8 @@ impl Executions {
         self.ended.retain(|(owner, _), _| *owner != tenant);
         self.dirty.retain(|(owner, _)| *owner != tenant);
         self.deferred.remove(&tenant);
+        let scope = keys::scope(tenant);
+        self.timers.retain(|key| !key.starts_with(&scope));
     }
 
     fn begin(&mut self, row: ExecutionRow, sequence: u64) {
@@ -216,6 +222,7 @@ impl Executions {
     /// Drops executions that finished before the crash. They were written then and have been pruned since.
     pub(super) fn replayed(&mut self) {
         self.open.retain(|_, entry| !entry.row.status.is_final());
+        self.timers = self.all().filter_map(|row| timers::index_key(&row)).collect();
     }
 
     /// Returns a tenant's first record that created an unwritten execution, if any.
@@ -268,6 +275,9 @@ impl Executions {
     /// Evicts finished executions that were written.
     pub(super) fn flushed(&mut self, flush: &ExecutionsFlush) {
         for written in &flush.0 {
+            if let Some(key) = timers::index_key(written) {
+                self.timers.remove(&key);
+            }
             if let Slot::Occupied(entry) = self.ended.entry((written.tenant, written.id))
                 && Arc::ptr_eq(&entry.get().row, written)
             {
@@ -335,10 +345,11 @@ fn index_keys(row: &ExecutionRow, status: Status) -> impl Iterator<Item = (Tree,
         .map(move |(tree, prefix)| (tree, keys::with_execution(prefix, id)))
 }
 
-/// Returns the key in the run index, for an execution that follows others.
+/// Returns the key in the run index, for an execution that follows others or that a timer started.
 fn run_index_key(row: &ExecutionRow) -> Option<(Tree, Vec<u8>)> {
-    let prefix = row.follows().then(|| keys::run(row.tenant, row.run()))?;
-    Some((Tree::RunExecutions, keys::with_execution(prefix, row.id)))
+    let prefix = row.follows().then(|| keys::run(row.tenant, row.run()));
+    let in_run = prefix.map(|prefix| keys::with_execution(prefix, row.id));
+    Some((Tree::RunExecutions, in_run.or_else(|| timers::index_key(row))?))
 }
 
 fn write_row(row: &ExecutionRow, entry: &Entry, batch: &mut Vec<Write>) {

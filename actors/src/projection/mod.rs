@@ -37,6 +37,8 @@ mod scrub;
 mod statistics;
 mod streams;
 mod summaries;
+mod task_retention;
+mod timers;
 mod workflow;
 mod writing;
 

@@ -2,7 +2,7 @@
 //! time that they affect.
 //!
 //! Invariant: a summary may give false positives, never false negatives. A stride without a summary, as left
-//! by earlier releases, matches every time.
+//! by earlier releases, matches every time and has no timers.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
@@ -10,12 +10,13 @@ use std::ops::Range;
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::LoanFact;
-use escapement_domain::codec;
+use escapement_domain::codec::{self, Since};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::Record;
+use escapement_domain::timer::TimerEvent;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -37,31 +38,58 @@ type Key = (TenantId, u64);
 struct Summary {
     first: Timestamp,
     last: Timestamp,
+    /// The earliest and latest due time of the timers that the records set or end.
+    #[serde(with = "Since::<21>")]
+    timers: Option<(Timestamp, Timestamp)>,
 }
 
 impl Summary {
-    const NOTHING: Self = Self { first: Timestamp(i64::MAX), last: Timestamp(i64::MIN) };
-    const EVERYTHING: Self = Self { first: Timestamp(i64::MIN), last: Timestamp(i64::MAX) };
+    const NOTHING: Self = Self::between(Timestamp(i64::MAX), Timestamp(i64::MIN));
+    const EVERYTHING: Self = Self::between(Timestamp(i64::MIN), Timestamp(i64::MAX));
+
+    const fn between(first: Timestamp, last: Timestamp) -> Self {
+        Self { first, last, timers: None }
+    }
+
+    fn of_timer(at: Timestamp) -> Self {
+        Self { timers: Some((at, at)), ..Self::NOTHING }
+    }
+
+    fn union(self, other: Self) -> Self {
+        let timers = self.timers.into_iter().chain(other.timers);
+        let timers = timers.reduce(|left, right| (left.0.min(right.0), left.1.max(right.1)));
+        Self { first: self.first.min(other.first), last: self.last.max(other.last), timers }
+    }
 
     fn of(event: &Event) -> Self {
         match event {
+            Event::Timer(TimerEvent::Set { at, replaces, .. }, _) => {
+                Self::of_timer(*at).union(replaces.map_or(Self::NOTHING, |timer| Self::of_timer(timer.at)))
+            }
+            Event::Timer(TimerEvent::Cancelled { timer, .. }, _) => Self::of_timer(timer.at),
+            Event::TaskScheduled { occurrence: Occurrence::Timer { .. }, scheduled_at, .. }
+            | Event::TaskSkipped { occurrence: Occurrence::Timer { .. }, scheduled_at, .. } => {
+                Self::of_timer(*scheduled_at)
+            }
+            // The pause delays timers of any time.
+            Event::TaskCreated { rules, paused: true, .. } if rules.has_timers => Self::EVERYTHING,
             Event::TaskScheduled { occurrence, .. }
             | Event::TaskSkipped { occurrence, .. }
             | Event::Monitor(MonitorEvent::Due { occurrence, .. }) => match occurrence {
-                Occurrence::Scheduled(at) => Self { first: *at, last: *at },
+                Occurrence::Scheduled(at) => Self::between(*at, *at),
                 Occurrence::Moved(_) => Self::EVERYTHING,
                 _ => Self::NOTHING,
             },
             Event::TaskMissed { first, last, .. } | Event::TaskSuppressed { first, last, .. } => {
-                Self { first: *first, last: *last }
+                Self::between(*first, *last)
             }
             // It may say that the outcome of a lent occurrence is unknown.
             Event::TaskLost { execution, .. } => {
-                Self { first: instant_of(*execution), last: instant_of(*execution) }
+                Self::between(instant_of(*execution), instant_of(*execution))
             }
             Event::Agent(AgentEvent::Loan(event), _) => match &event.fact {
                 LoanFact::Lent { instants, .. } => match instants.first().zip(instants.last()) {
-                    Some((first, last)) => Self { first: *first, last: *last },
+                    Some((first, last)) => Self::between(*first, *last),
                     None => Self::NOTHING,
                 },
                 LoanFact::Passed { .. } => Self::NOTHING,
@@ -85,14 +113,18 @@ impl Summary {
         self.first < instants.end && instants.start <= self.last
     }
 
+    fn has_timers_in(self, instants: &Range<Timestamp>) -> bool {
+        self.timers.is_some_and(|(first, last)| Self::between(first, last).overlaps(instants))
+    }
+
     fn decode(bytes: &[u8]) -> Result<Self, Failure> {
-        codec::decode::<_, 32>("summary", bytes)
+        codec::decode::<_, 64>("summary", bytes)
             .map_err(|error| Failure::Row { tree: Tree::Summaries.name(), detail: error.to_string() })
     }
 }
 
 /// Whether an event settles or lends an occurrence in the time range, or changes a schedule. Creating a task does
-/// neither.
+/// neither, unless it has timers and is paused.
 #[must_use]
 pub fn affects_range(event: &Event, instants: &Range<Timestamp>) -> bool {
     Summary::of(event).overlaps(instants)
@@ -122,8 +154,7 @@ impl Summaries {
                 vacant.insert(stored.map_or(Ok(Summary::EVERYTHING), |bytes| Summary::decode(&bytes))?)
             }
         };
-        let new = Summary::of(&record.event);
-        *summary = Summary { first: summary.first.min(new.first), last: summary.last.max(new.last) };
+        *summary = summary.union(Summary::of(&record.event));
         Ok(())
     }
 
@@ -157,7 +188,8 @@ pub(super) fn remove_through(
 
 impl Projections {
     /// Returns ordered sequence ranges that contain all of a tenant's folded records after `after` that
-    /// [affect](affects_range) the time range.
+    /// [affect](affects_range) the time range. They also contain every record that sets or ends a timer that is
+    /// due in it, even before `after`, because a timer can be set at any earlier time.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
@@ -171,7 +203,7 @@ impl Projections {
         let head = core.models.read().folded(tenant).sequence;
         let mut found = Vec::<Range<u64>>::new();
         let end = head.div_ceil(STRIDE);
-        for low in (after / STRIDE..end).step_by(SCAN_BATCH) {
+        for low in (0..end).step_by(SCAN_BATCH) {
             let high = end.min(low + SCAN_BATCH as u64);
             // Hold the lock, so that nothing is evicted between the two reads.
             let models = core.models.read();
@@ -181,10 +213,11 @@ impl Projections {
             for stride in low..high {
                 let row = stored.next_if(|(key, _)| keys::number_of(key) == Some(stride));
                 let row = row.map_or(Ok(Summary::EVERYTHING), |(_, bytes)| Summary::decode(bytes))?;
-                let records = after.max(stride * STRIDE) + 1..head.min((stride + 1) * STRIDE) + 1;
-                if records.is_empty()
-                    || !models.summaries.0.get(&(tenant, stride)).unwrap_or(&row).overlaps(instants)
-                {
+                let summary = *models.summaries.0.get(&(tenant, stride)).unwrap_or(&row);
+                let has_timers = summary.has_timers_in(instants);
+                let before = if has_timers { stride * STRIDE } else { after.max(stride * STRIDE) };
+                let records = before + 1..head.min((stride + 1) * STRIDE) + 1;
+                if records.is_empty() || !(has_timers || summary.overlaps(instants)) {
                     continue;
                 }
                 match found.last_mut() {

@@ -159,6 +159,7 @@ fn adds_work(request: &Request) -> bool {
             | Request::Backfill { .. }
             | Request::PutCalendar { .. }
             | Request::PublishEvent { .. }
+            | Request::Timer(escapement_domain::timer::TimerRequest::Set { .. }, _)
             | Request::Hook(escapement_domain::hook::HookRequest::Deliver { .. }, _)
     )
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, SpawnHandle, StreamHandler};
+use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::limits::WAITS_PER_COMMAND_MAX;
@@ -16,6 +17,7 @@ use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, CommandResponse};
 use escapement_domain::task::state::Task;
+use escapement_domain::timer::TimerRequest;
 use escapement_domain::timestamp::{Span, Timestamp};
 use futures::stream;
 use tokio::sync::watch;
@@ -78,6 +80,8 @@ struct RunningWheel {
     fires_in_flight: usize,
     waits_in_flight: usize,
     upkeep_in_flight: bool,
+    /// Whether a command that fires the timers of clients is in flight.
+    timers_in_flight: bool,
     failures: u32,
     /// On the monotonic clock.
     paused_until: Duration,
@@ -139,16 +143,16 @@ impl WheelActor {
             term,
             timers: filled.timers,
             timetables: Timetables::default(),
-            upkeep: self
-                .dependencies
-                .machine
-                .read(|replica| Upkeep::new(replica, filled.pauses, self.dependencies.clock.monotonic())),
+            upkeep: self.dependencies.machine.read(|replica| {
+                Upkeep::new(replica, filled.pauses, filled.expiries, self.dependencies.clock.monotonic())
+            }),
             taken: VecDeque::new(),
             catching_up: VecDeque::new(),
             rate_limiter: CatchUpLimiter::new(self.dependencies.clock.monotonic()),
             fires_in_flight: 0,
             waits_in_flight: 0,
             upkeep_in_flight: false,
+            timers_in_flight: false,
             failures: 0,
             paused_until: Duration::ZERO,
             alarm: None,
@@ -177,6 +181,7 @@ impl WheelActor {
             .is_some_and(|running_wheel| self.dependencies.clock.monotonic() < running_wheel.paused_until);
         if !paused {
             self.propose_fires(ctx);
+            self.propose_timers(ctx);
             self.propose_waits(ctx);
             self.propose_upkeep(ctx);
         }
@@ -218,6 +223,29 @@ impl WheelActor {
                 actor.on_fires_response(&fire, response);
             });
         }
+    }
+
+    /// When the next timer of a client can be proposed.
+    fn next_timer(&self) -> Option<Timestamp> {
+        let is_blocked =
+            self.running_wheel.as_ref()?.timers_in_flight || self.dependencies.room.is_exhausted();
+        if is_blocked { None } else { self.dependencies.machine.read(Replica::next_timer) }
+    }
+
+    fn propose_timers(&mut self, ctx: &mut Context<Self>) {
+        let until = self.dependencies.clock.now();
+        let Some(first) = self.next_timer().filter(|first| *first <= until) else { return };
+        self.running_wheel.iter_mut().for_each(|wheel| wheel.timers_in_flight = true);
+        self.propose(Request::Timer(TimerRequest::Fire { until }, Since), ctx, move |actor, response, _| {
+            actor.running_wheel.iter_mut().for_each(|wheel| wheel.timers_in_flight = false);
+            if let Ok(CommandResponse { outcome: Ok(Accepted::Settled { fired: fired @ 1.., .. }), .. }) =
+                response
+            {
+                actor.counters.fired.fetch_add(fired.into(), Ordering::Relaxed);
+                actor.dependencies.observer.fired(fired, &[actor.dependencies.clock.now().since(first)]);
+            }
+            actor.update_backoff(response.err());
+        });
     }
 
     fn propose_waits(&mut self, ctx: &mut Context<Self>) {
@@ -359,6 +387,7 @@ impl WheelActor {
     }
 
     fn set_alarm(&mut self, ctx: &mut Context<Self>) {
+        let next_timer = self.next_timer();
         let now = self.dependencies.clock.now();
         let pause = self.running_wheel.as_ref().map_or(Duration::ZERO, |running_wheel| {
             running_wheel.paused_until.saturating_sub(self.dependencies.clock.monotonic())
@@ -377,7 +406,7 @@ impl WheelActor {
         };
         let upkeep = self.dependencies.machine.read(|replica| running_wheel.upkeep.next(replica));
         let upkeep = upkeep.filter(|_| !running_wheel.upkeep_in_flight);
-        let deadline = upkeep.map_or(deadline, |next| deadline.min(next));
+        let deadline = upkeep.into_iter().chain(next_timer).fold(deadline, Timestamp::min);
         let mut wait = deadline.since(now).0.clamp(1, SLEEP_MAX.0);
         if !running_wheel.catching_up.is_empty() {
             wait = wait.min(CATCH_UP_POLL.0);
@@ -493,12 +522,16 @@ impl StreamHandler<Applied> for WheelActor {
         applied.records.iter().for_each(|record| running_wheel.upkeep.on_record(record));
         let slots = applied.records.iter().filter_map(|record| slot_of(&record.event));
         let pauses = &mut running_wheel.upkeep.pauses;
+        let expiries = &mut running_wheel.upkeep.expiries;
         let queues = &mut running_wheel.upkeep.queues;
         let timers = &mut running_wheel.timers;
         self.dependencies.machine.read(|replica| {
             for slot in slots {
                 timers.arm_slot(slot, replica);
-                replica.tasks().get(slot).into_iter().for_each(|task| pauses.note(task));
+                if let Some(task) = replica.tasks().get(slot) {
+                    pauses.note(task);
+                    expiries.note(task);
+                }
             }
             for (execution, opened) in
                 applied.records.iter().filter_map(|record| waits_of(&record.event, replica))

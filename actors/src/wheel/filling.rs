@@ -8,6 +8,7 @@ use escapement_domain::task::state::Task;
 use tokio::sync::{mpsc, watch};
 
 use super::WheelDependencies;
+use super::expiries::Expiries;
 use super::pauses::Pauses;
 use super::timers::Timers;
 use crate::machine::Applied;
@@ -22,6 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 pub(super) struct Filled {
     pub(super) timers: Timers,
     pub(super) pauses: Pauses,
+    pub(super) expiries: Expiries,
     pub(super) records: mpsc::UnboundedReceiver<Applied>,
 }
 
@@ -51,12 +53,14 @@ pub(super) async fn fill(
     let now = dependencies.clock.now();
     let mut timers = Timers::new(now);
     let mut pauses = Pauses::default();
+    let mut expiries = Expiries::default();
     // Occurrences that became due without a leader are added like all others.
     let wanted = |task: &&Task| !planted::has(Bug::WheelFromNow) || task.next.is_none_or(|next| next >= now);
     for chunks in tasks.chunks().chunks(FILL_BATCH) {
         for task in chunks.iter().flat_map(|chunk| chunk.0.iter().flatten()).filter(wanted) {
             timers.arm_task(task);
             pauses.note(task);
+            expiries.note(task);
         }
         tokio::task::yield_now().await;
         if !leads() {
@@ -66,5 +70,5 @@ pub(super) async fn fill(
     for execution in waiting {
         timers.arm_waits(&execution, true);
     }
-    Some(Filled { timers, pauses, records })
+    Some(Filled { timers, pauses, expiries, records })
 }

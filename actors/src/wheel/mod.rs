@@ -15,6 +15,7 @@
 mod actor;
 mod breakers;
 mod counters;
+mod expiries;
 mod filling;
 mod incidents;
 mod pauses;

@@ -18,6 +18,7 @@ use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::Timestamp;
 
 use super::breakers::Breakers;
+use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
 use super::pauses::Pauses;
 use super::unattended::UnattendedQueues;
@@ -35,11 +36,12 @@ pub(super) struct Upkeep {
     breakers: Breakers,
     incidents: IncidentTimers,
     pub(super) pauses: Pauses,
+    pub(super) expiries: Expiries,
     pub(super) queues: UnattendedQueues,
 }
 
 impl Upkeep {
-    pub(super) fn new(replica: &Replica, pauses: Pauses, monotonic: Duration) -> Self {
+    pub(super) fn new(replica: &Replica, pauses: Pauses, expiries: Expiries, monotonic: Duration) -> Self {
         let breakers = Breakers::of(replica);
         let incidents = IncidentTimers::of(replica);
         let queues = UnattendedQueues::default();
@@ -49,6 +51,7 @@ impl Upkeep {
             breakers,
             incidents,
             pauses,
+            expiries,
             queues,
         }
     }
@@ -67,7 +70,8 @@ impl Upkeep {
         now: Timestamp,
         monotonic: Duration,
     ) -> Option<Request> {
-        let left_over = replica.left_over();
+        // Under load some rate is always due, so renewals must take turns with other work too.
+        let left_over = replica.left_over() || replica.queue().next_renewal().is_some_and(|at| at <= now);
         let due = if left_over && !self.continued { None } else { self.due(replica, now, monotonic) };
         self.continued = left_over && due.is_none();
         due.or(self.continued.then_some(Request::Continue))
@@ -113,9 +117,11 @@ impl Upkeep {
         }
         if self.window_at > monotonic {
             let notifications = self.incidents.due(replica, now);
-            let is_due = !notifications.is_empty();
-            return is_due
-                .then_some(Request::Notification(NotificationRequest::Due { notifications, since: Since }));
+            if !notifications.is_empty() {
+                return Some(Request::Notification(NotificationRequest::Due { notifications, since: Since }));
+            }
+            let slots = self.expiries.due(replica, now);
+            return (!slots.is_empty()).then_some(Request::ExpireTasks(slots, Since));
         }
         self.window_at = monotonic + WINDOW_TICK.into();
         let commands = now.minus(COMMAND_WINDOW);
@@ -129,10 +135,16 @@ impl Upkeep {
         let attendance = replica.queue().attended().next().map(|(.., until)| until);
         let minute = replica.queue().next_minute();
         let deadline = replica.deadlines().next();
-        let timers = [self.breakers.next(), self.pauses.next(), self.incidents.next()];
+        let timers = [self.breakers.next(), self.pauses.next(), self.expiries.next(), self.incidents.next()];
         timers
             .into_iter()
-            .chain([attendance, minute, deadline, replica.monitors().next_deadline()])
+            .chain([
+                attendance,
+                minute,
+                replica.queue().next_renewal(),
+                deadline,
+                replica.monitors().next_deadline(),
+            ])
             .flatten()
             .min()
     }
@@ -193,14 +205,14 @@ mod tests {
         execute(&mut replica, 6, now, Request::CommitStaged { bulk: CommandId(2), parts: 4 });
         assert!(replica.left_over());
 
-        let mut upkeep = Upkeep::new(&replica, Pauses::default(), Duration::ZERO);
+        let mut upkeep = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
         let wanted: Vec<_> = (0..4).filter_map(|_| upkeep.wanted(&replica, now, Duration::ZERO)).collect();
         let [first, due, third, again] = &wanted[..] else { panic!("{wanted:?}") };
         assert_eq!((first, third), (&Request::Continue, &Request::Continue));
         assert_eq!(due, &Request::AbandonStaged { bulk: CommandId(1) });
         assert_eq!(discriminant(due), discriminant(again));
 
-        let mut idle = Upkeep::new(&replica, Pauses::default(), Duration::ZERO);
+        let mut idle = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
         execute(&mut replica, 7, now, Request::AbandonStaged { bulk: CommandId(1) });
         let wanted = || idle.wanted(&replica, now, Duration::ZERO);
         let only_continues = std::iter::repeat_with(wanted).take(5).all(|one| one == Some(Request::Continue));

@@ -72,6 +72,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::Notification(event) => notification_data(event),
         Event::LegalHold(event) => legal_hold_data(event),
         Event::Hook(event, _) => super::hook::hook_data(event),
+        Event::Timer(event, _) => super::timer::timer_data(event),
         Event::Agent(event, _) => agent_data(event),
         Event::Alert(event) => alert_data(event),
         Event::Tenant(event) => tenant_data(event),
@@ -380,6 +381,7 @@ fn response_data(response: &CommandResponse) -> Value {
             "executions": executions.iter().map(ToString::to_string).collect::<Vec<String>>(),
             "complete": complete,
         }),
+        Ok(Accepted::Timers(timers, _)) => json!({ "replaced": timers.replaced }),
         Ok(Accepted::TenantEmptied { left, .. }) => json!({ "tasks_left": left }),
         Ok(Accepted::Changed(tasks)) => {
             json!({ "created": tasks.created.len(), "changed": tasks.updated.len(), "deleted": tasks.deleted.len() })
@@ -401,6 +403,7 @@ fn trigger(occurrence: Occurrence) -> &'static str {
         Occurrence::Scheduled(_) | Occurrence::Moved(_) => "schedule",
         Occurrence::Manual(_) => "manual",
         Occurrence::Monitor { .. } => "monitor",
+        Occurrence::Timer { .. } => "timer",
         Occurrence::Step { .. } => "step",
         Occurrence::Backfill { .. } => "backfill",
         Occurrence::Event(_) => "event",
@@ -423,7 +426,9 @@ fn made_by(occurrence: Occurrence) -> Value {
             json!({ "run_id": run.to_string(), "round": round, "position": step, "item": item })
         }
         Occurrence::Joined { end } => json!({ "last_end_seq": end }),
-        Occurrence::Monitor { sequence, .. } => json!({ "seq": sequence }),
+        Occurrence::Monitor { sequence, .. } | Occurrence::Timer { sequence, .. } => {
+            json!({ "seq": sequence })
+        }
     }
 }
 

@@ -36,6 +36,7 @@ mod workflow;
 
 #[cfg(test)]
 mod tests;
+mod timer;
 
 pub use archive::{Archive, AuditError, FetchedLogInfo, KnownChain};
 pub use blocks::{frame_blocks, unframe_blocks};

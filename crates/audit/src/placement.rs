@@ -9,13 +9,18 @@ use super::definition::instant;
 
 pub(crate) fn placement_data(event: &PlacementEvent) -> Value {
     match event {
-        PlacementEvent::GatePut { gate: ConcurrencyLimit::Pool(name), version, capacity } => {
+        PlacementEvent::GatePut { gate: ConcurrencyLimit::Pool(name), version, capacity, .. } => {
             json!({ "pool": name, "version": version, "capacity": capacity })
         }
         PlacementEvent::GateDeleted { gate: ConcurrencyLimit::Pool(name) } => json!({ "pool": name }),
-        PlacementEvent::GatePut { gate, version, capacity } => {
+        PlacementEvent::GatePut { gate, version, capacity, rate } => {
             let (kind, name) = limit_name(gate);
-            json!({ "kind": kind, "name": name, "version": version, "max_concurrent": capacity })
+            let mut data =
+                json!({ "kind": kind, "name": name, "version": version, "max_concurrent": capacity });
+            if let Some(rate) = rate {
+                data["rate"] = rate.to_string().into();
+            }
+            data
         }
         PlacementEvent::GateDeleted { gate } => {
             let (kind, name) = limit_name(gate);
@@ -55,7 +60,7 @@ pub(crate) fn placement_data(event: &PlacementEvent) -> Value {
             "slots": slots,
             "offers": super::event::offered(offers),
         }),
-        PlacementEvent::QuotaRenewed { .. } => json!({}),
+        PlacementEvent::QuotaRenewed { .. } | PlacementEvent::RatesRenewed { .. } => json!({}),
         PlacementEvent::BreakerHalfOpened { target } => json!({ "breaker": target }),
         PlacementEvent::BreakerClosed { target, execution } => {
             json!({ "breaker": target, "execution_id": execution.map(|execution| execution.to_string()) })

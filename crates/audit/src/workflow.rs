@@ -81,6 +81,7 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("step", binding.step.as_deref().map(Value::from)),
             ("matrix", binding.matrix.as_ref().map(sealed_text)),
             ("host", binding.host.as_deref().map(Value::from)),
+            ("timer_key", binding.timer.as_ref().map(|timer| Value::from(&*timer.key))),
         ];
         fields.extend(bound.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
     }

@@ -16,6 +16,7 @@ use escapement_domain::json::Json;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::Action;
+use escapement_domain::task::parameters::Parameter;
 use escapement_formats::json::shown;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -23,6 +24,9 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::schema::{ParameterSchema, count_patterns};
 use super::{failure, secrets};
+
+/// Bytes of values and schemas whose check is cheaper than passing it to another thread.
+const QUICK_CHECK_BYTES_MAX: usize = 1_024;
 
 /// Validates an attempt's values, and substitutes them into a queue payload or the parameters of a builtin.
 /// Calls and programs are returned unchanged: they get their values together with their secrets.
@@ -52,7 +56,7 @@ fn check(values: &AttemptValues) -> Result<(), String> {
                  bytes in total"
             ));
         };
-        let checked = ParameterSchema::compile(&parameter.schema).and_then(|schema| schema.check(&value));
+        let checked = ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(&value));
         checked.map_err(|error| format!("invalid parameter `{name}{}`: {}", error.pointer, error.detail))?;
     }
     Ok(())
@@ -61,7 +65,11 @@ fn check(values: &AttemptValues) -> Result<(), String> {
 /// As [`with_checked_values`], on another thread: compiling and matching patterns can take many milliseconds.
 #[expect(clippy::disallowed_methods, reason = "executors are adapters, which the simulation replaces")]
 async fn check_in_background(action: Action, values: Arc<AttemptValues>) -> Result<Action, String> {
-    if values.parameters.is_empty() {
+    let is_simple = |parameter: &Parameter| !parameter.schema.contains("pattern");
+    let schema_bytes: usize = values.parameters.values().map(|parameter| parameter.schema.len()).sum();
+    let is_quick = values.document.len() + schema_bytes <= QUICK_CHECK_BYTES_MAX
+        && values.parameters.values().all(is_simple);
+    if values.parameters.is_empty() || is_quick {
         return with_checked_values(action, &values);
     }
     let checked = tokio::task::spawn_blocking(move || with_checked_values(action, &values)).await;
@@ -105,8 +113,6 @@ impl Executor for ValueChecker {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::task::parameters::Parameter;
-
     use super::*;
 
     fn payload_with(parameters: &str) -> Result<Action, String> {

@@ -41,6 +41,7 @@ pub use tasks_schema::tasks_schema;
         (name = "security", description = "Authentication, API keys, users and secrets."),
         (name = "system", description = "Health, readiness, metrics and this document."),
         (name = "tasks", description = "Task definitions and their occurrences."),
+        (name = "timers", description = "Single future executions of a task, by key."),
         (name = "workers", description = "Leases for external workers."),
     ),
     modifiers(&Operations, &Token, &Problems, &Variants),

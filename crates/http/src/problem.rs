@@ -11,7 +11,9 @@ use actix_web::http::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY
 use actix_web::{HttpResponse, ResponseError};
 use escapement_domain::agent::AgentRejection;
 use escapement_domain::hook::HookRejection;
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::response::Rejection;
+use escapement_domain::timer::TimerRejection;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{JsonError, ValidationError};
 use escapement_responses::problem::FieldError;
@@ -41,6 +43,7 @@ pub(crate) struct Problem {
     /// Seconds to wait before retrying, if a retry can help.
     pub(crate) retry_after: Option<u64>,
     allow: Option<Box<HeaderValue>>,
+    execution: Option<Box<ExecutionId>>,
 }
 
 /// Problem details (RFC 9457).
@@ -64,12 +67,24 @@ pub(crate) struct ProblemBody<'a> {
     #[serde(skip_serializing_if = "<[FieldError]>::is_empty")]
     #[schema(required = false, value_type = Vec<FieldError>)]
     errors: &'a [FieldError],
+    /// With the code `timer_fired`: the execution of the timer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    execution_id: Option<String>,
 }
 
 impl Problem {
     fn new(status: StatusCode, code: &'static str, title: &'static str, detail: impl Into<String>) -> Self {
         let detail = detail.into();
-        Self { status, code, title, detail, errors: Vec::new(), retry_after: None, allow: None }
+        Self {
+            status,
+            code,
+            title,
+            detail,
+            errors: Vec::new(),
+            retry_after: None,
+            allow: None,
+            execution: None,
+        }
     }
 
     /// A transient error.
@@ -131,6 +146,16 @@ impl Problem {
     /// The resource does not exist.
     pub(crate) fn not_found(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not_found", "Not found", detail)
+    }
+
+    /// The task exists, but no timer with the key is pending.
+    pub(crate) fn no_such_timer() -> Self {
+        Self::new(
+            StatusCode::NOT_FOUND,
+            "no_such_timer",
+            "No such timer",
+            "no timer with this key is pending",
+        )
     }
 
     /// A body that exceeds the limit of its route.
@@ -232,6 +257,7 @@ impl Problem {
             code: self.code,
             correlation_id,
             errors: &self.errors,
+            execution_id: self.execution.as_ref().map(ToString::to_string),
         };
         let mut response = HttpResponse::build(self.status);
         response.insert_header((CONTENT_TYPE, PROBLEM_JSON));
@@ -427,6 +453,7 @@ impl From<Rejection> for Problem {
             Rejection::StaleLease => conflict("stale_lease", "Stale lease"),
             Rejection::UnknownWorker => conflict("unknown_worker", "Unknown worker"),
             Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
+            Rejection::Timer(rejection, _) => rejection.into(),
             Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
             Rejection::Agent(AgentRejection::NameTaken, _) => conflict("agent_exists", "Agent exists"),
             Rejection::Agent(AgentRejection::NameReserved, _) => unprocessable("invalid", "Invalid content"),
@@ -451,6 +478,20 @@ impl From<Rejection> for Problem {
             Rejection::Unreadable { .. } => {
                 tracing::error!(%detail, "the cluster cannot decode a command from this node");
                 Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
+            }
+        }
+    }
+}
+
+impl From<&TimerRejection> for Problem {
+    fn from(rejection: &TimerRejection) -> Self {
+        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, rejection.to_string());
+        match rejection {
+            TimerRejection::WrongTrigger => conflict("wrong_trigger", "Wrong trigger"),
+            TimerRejection::Pending { .. } => conflict("timers_pending", "Timers pending"),
+            TimerRejection::NotPending { .. } => Self::no_such_timer(),
+            TimerRejection::Fired { execution } => {
+                Self { execution: Some(Box::new(*execution)), ..conflict("timer_fired", "Timer fired") }
             }
         }
     }

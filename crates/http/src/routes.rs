@@ -31,7 +31,7 @@ use crate::api::schedules::{self, calendars, occurrences};
 use crate::api::tasks::{self, apply, batch, bulk, by_name};
 use crate::api::workers::leasing;
 use crate::api::workflows::{approvals, publications, runs};
-use crate::api::{alerts, notifications, secrets, test_results};
+use crate::api::{alerts, notifications, secrets, test_results, timers};
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
 macro_rules! operation {
@@ -94,6 +94,17 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(occurrences::backfill, token(OperateTasks, Task)),
     operation!(occurrences::backfills, token(Read, Task)),
     operation!(occurrences::cancel_backfill, token(OperateTasks, Task)),
+    // Timers
+    operation!(timers::list_by_name, token(Read, Tasks)),
+    operation!(timers::set_many_by_name, token(OperateTasks, Tasks), batch::BODY_BYTES_MAX),
+    operation!(timers::get_by_name, token(Read, Tasks)),
+    operation!(timers::set_by_name, token(OperateTasks, Tasks)),
+    operation!(timers::cancel_by_name, token(OperateTasks, Tasks)),
+    operation!(timers::list, token(Read, Task)),
+    operation!(timers::set_many, token(OperateTasks, Task), batch::BODY_BYTES_MAX),
+    operation!(timers::get, token(Read, Task)),
+    operation!(timers::set, token(OperateTasks, Task)),
+    operation!(timers::cancel, token(OperateTasks, Task)),
     // Calendars
     operation!(calendars::list, token(Read, Closed)),
     operation!(calendars::get, token(Read, Closed)),
@@ -198,6 +209,7 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(executions::cancel, token(OperateTasks, Execution)),
     operation!(executions::retry, token(OperateTasks, Execution)),
     operation!(leasing::heartbeat, REPORT),
+    operation!(leasing::output, token(Work, QueueWork)),
     operation!(leasing::progress, REPORT),
     operation!(leasing::complete, REPORT),
     operation!(approvals::list, token(Read, Tasks)),

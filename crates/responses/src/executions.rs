@@ -55,6 +55,9 @@ pub struct Execution {
     /// What triggered the execution.
     #[schema(value_type = TriggeredBy)]
     pub trigger: OpenEnum<TriggeredBy>,
+    /// The key of the timer that started it, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timer_key: Option<String>,
     /// The status.
     #[schema(value_type = Status)]
     pub status: OpenEnum<Status>,
@@ -173,6 +176,8 @@ string_enum! {
         Schedule = "schedule",
         /// A manual start.
         Manual = "manual",
+        /// A timer.
+        Timer = "timer",
         /// A published event.
         Event = "event",
         /// The end of preceding tasks.
@@ -367,6 +372,7 @@ impl Execution {
             task_version: row.task_version,
             tenant: tenant.to_owned(),
             trigger: OpenEnum::parse(row.trigger()),
+            timer_key: row.timer_key().map(str::to_owned),
             status: Status::from(row.status).into(),
             scheduled_at: row.scheduled_at.to_string(),
             fired_at: row.fired_at.map(|instant| instant.to_string()),

@@ -29,6 +29,7 @@ pub mod tasks;
 pub mod test_results;
 #[cfg(test)]
 mod tests;
+pub mod timers;
 pub mod workers;
 pub mod workflows;
 

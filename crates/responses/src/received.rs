@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use escapement_service::access::input::SecretScope;
-use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity};
+use escapement_service::limits::gate_input::PoolCapacity;
 use escapement_service::limits::quota_input::QuotaBounds;
 use escapement_service::schedules::occurrence_input::Deed;
 use serde::{Deserialize, Deserializer};
@@ -42,6 +42,8 @@ pub struct TaskFields {
     pub hosts: Option<Value>,
     pub lost_after: Option<String>,
     pub offline: Option<String>,
+    pub delete_after: Option<String>,
+    pub keep_executions: Option<String>,
     pub timeout: String,
     pub queue_timeout: Option<String>,
     pub deadline: Option<String>,
@@ -58,7 +60,17 @@ pub struct TaskFields {
     pub end_at: Option<String>,
     pub max_runs: Option<u32>,
     pub max_concurrent: Option<u32>,
+    pub per_key: Option<PerKeyFields>,
     pub pause_after_failures: Option<u32>,
+}
+
+/// A task's limits per key.
+#[derive(Debug, Deserialize)]
+#[allow(missing_docs, reason = "documented in `PerKey`")]
+pub struct PerKeyFields {
+    pub parameter: String,
+    pub max_concurrent: Option<u32>,
+    pub rate: Option<String>,
 }
 
 /// The displayed fields of a trigger of any type. Those of other types are empty.
@@ -141,12 +153,6 @@ pub struct ChannelFields {
 #[serde(remote = "PoolCapacity")]
 pub(crate) struct PoolCapacityFields {
     capacity: u32,
-}
-
-#[derive(Deserialize)]
-#[serde(remote = "LimitCapacity")]
-pub(crate) struct LimitCapacityFields {
-    max_concurrent: u32,
 }
 
 #[derive(Deserialize)]

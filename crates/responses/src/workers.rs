@@ -16,6 +16,9 @@ use crate::executions::Execution;
 pub struct Leased {
     #[serde(flatten)]
     pub execution: Execution,
+    /// Moved out of the execution, which omits a null and declares the field's schema.
+    #[schema(ignore)]
+    pub timer_key: Option<String>,
     /// The task's payload for the worker.
     #[schema(required = true, value_type = Option<serde_json::Value>)]
     pub payload: Option<Box<RawValue>>,
@@ -41,6 +44,13 @@ pub struct LeaseExtension {
     pub cancel: bool,
 }
 
+/// The response to a worker's output.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct StoredOutput {
+    /// The number of the attempt's lines that the responding node has. Send it as the next `from`.
+    pub stored: u64,
+}
+
 impl Leased {
     /// Converts a lease. The other arguments are those of [`Execution::of`].
     pub fn of(
@@ -51,9 +61,12 @@ impl Leased {
     ) -> Self {
         let row = &leased.row;
         let attempt = SpanId::of_attempt(leased.row.id, leased.row.attempt);
+        let mut execution = Execution::of(row, tenant, task_name, open);
+        execution.parameters = leased.parameters.as_deref().and_then(escapement_formats::json::raw);
         Self {
             traceparent: TraceId::of(&row.correlation()).traceparent(attempt),
-            execution: Execution::of(row, tenant, task_name, open),
+            timer_key: execution.timer_key.take(),
+            execution,
             payload: leased.payload.as_deref().and_then(escapement_formats::json::raw),
             lease_token: leased.token.to_string(),
             lease_until: leased.until.to_string(),
@@ -75,10 +88,11 @@ impl<'de> Deserialize<'de> for Leased {
         }
 
         let object = Box::<RawValue>::deserialize(deserializer)?;
-        let execution = serde_json::from_str(object.get()).map_err(D::Error::custom)?;
+        let mut execution: Execution = serde_json::from_str(object.get()).map_err(D::Error::custom)?;
         let Lease { payload, lease_token, lease_until, lease_ms, traceparent } =
             serde_json::from_str(object.get()).map_err(D::Error::custom)?;
-        Ok(Self { execution, payload, lease_token, lease_until, lease_ms, traceparent })
+        let timer_key = execution.timer_key.take();
+        Ok(Self { execution, timer_key, payload, lease_token, lease_until, lease_ms, traceparent })
     }
 }
 

@@ -36,6 +36,7 @@ pub mod test_results;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod timers;
 pub mod workers;
 pub mod workflows;
 

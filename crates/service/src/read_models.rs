@@ -69,6 +69,19 @@ pub trait ReadModels: Send + Sync + 'static {
     /// # Errors
     /// [`HistoryError`].
     fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError>;
+    /// The execution of the last timer with a key that fired, among those set up to the tenant's record `as_of`.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn fired_timer(
+        &self,
+        _tenant: TenantId,
+        _task: TaskId,
+        _key: &str,
+        _as_of: u64,
+    ) -> Result<Option<ExecutionId>, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
     /// Counts of a tenant's executions.
     fn statistics(&self, tenant: TenantId) -> Statistics;
     /// Returns execution statistics for each quarter of an hour that overlaps the range, with its start time.
@@ -396,6 +409,16 @@ impl ReadModels for Projections {
         let mut open = self.open_damage().into_iter();
         let (_, found) = open.find(|(part, _)| !matches!(part, DamagedPart::Output { .. }))?;
         Some(HistoryError::Damaged { detail: format!("{}: {}", found.file, found.reason) })
+    }
+
+    fn fired_timer(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+        key: &str,
+        as_of: u64,
+    ) -> Result<Option<ExecutionId>, HistoryError> {
+        Projections::fired_timer(self, tenant, task, key, as_of).map_err(|failure| failed(&failure))
     }
 }
 

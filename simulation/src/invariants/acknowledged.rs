@@ -158,6 +158,38 @@ impl<'a> ResourceHistory<'a> {
         resources
     }
 
+    /// Whether an acknowledged change of admission control is in the log, or had nothing to change.
+    fn has_change(
+        &self,
+        tenant: TenantId,
+        operation: &Operation,
+        change: &AdmissionChange,
+        done: &ClientResponse,
+        is_recorded: bool,
+    ) -> bool {
+        match (change, done) {
+            (
+                AdmissionChange::PutGate(gate, asked) | AdmissionChange::PutRate(gate, asked, _),
+                ClientResponse::Changed,
+            ) => is_recorded || held_during(self.limits.get(&(tenant, gate)), operation, &Some(*asked)),
+            (AdmissionChange::DeleteLimit(_), ClientResponse::Changed) => is_recorded,
+            (AdmissionChange::Prioritise(asked, priority), ClientResponse::Execution(execution)) => {
+                asked == execution
+                    && (is_recorded || held_during(self.priorities.get(asked), operation, priority))
+            }
+            // A queue or target without history is already resumed or closed.
+            (AdmissionChange::PauseQueue(asked), ClientResponse::Changed) => {
+                let history = self.queues.get(&tenant);
+                is_recorded || held_during(history, operation, asked) || history.is_none() && !asked
+            }
+            (AdmissionChange::SetBreaker(target, asked), ClientResponse::Changed) => {
+                let history = self.breakers.get(&(tenant, target.clone()));
+                is_recorded || held_during(history, operation, &Some(*asked)) || history.is_none() && !asked
+            }
+            _ => false,
+        }
+    }
+
     fn apply_placement(&mut self, tenant: TenantId, at: u64, event: &'a Event) {
         let mut turn = |target: &Arc<str>, forced_open| {
             let history = self.breakers.entry((tenant, target.clone()));
@@ -262,30 +294,8 @@ fn check_present(
         (ClientRequest::PutCalendar(asked), ClientResponse::Changed) => {
             !effects.is_empty() || held_during(resources.calendars.get(&tenant), operation, &&**asked)
         }
-        (ClientRequest::Hold(AdmissionChange::PutGate(gate, asked)), ClientResponse::Changed) => {
-            !effects.is_empty()
-                || held_during(resources.limits.get(&(tenant, gate)), operation, &Some(*asked))
-        }
-        (ClientRequest::Hold(AdmissionChange::DeleteLimit(_)), ClientResponse::Changed) => {
-            !effects.is_empty()
-        }
-        (
-            ClientRequest::Hold(AdmissionChange::Prioritise(asked, priority)),
-            ClientResponse::Execution(execution),
-        ) => {
-            asked == execution
-                && (!effects.is_empty() || held_during(resources.priorities.get(asked), operation, priority))
-        }
-        // A queue or target without history is already resumed or closed.
-        (ClientRequest::Hold(AdmissionChange::PauseQueue(asked)), ClientResponse::Changed) => {
-            let history = resources.queues.get(&tenant);
-            !effects.is_empty() || held_during(history, operation, asked) || history.is_none() && !asked
-        }
-        (ClientRequest::Hold(AdmissionChange::SetBreaker(target, asked)), ClientResponse::Changed) => {
-            let history = resources.breakers.get(&(tenant, target.clone()));
-            !effects.is_empty()
-                || held_during(history, operation, &Some(*asked))
-                || history.is_none() && !asked
+        (ClientRequest::Hold(change), _) => {
+            resources.has_change(tenant, operation, change, done, !effects.is_empty())
         }
         (ClientRequest::Pause(task), ClientResponse::Task(_)) => {
             !effects.is_empty() || held_during(phases(task), operation, &true)
@@ -293,8 +303,9 @@ fn check_present(
         (ClientRequest::Resume(task), ClientResponse::Task(_)) => {
             !effects.is_empty() || held_during(phases(task), operation, &false)
         }
-        // Other invariants check reads against the log.
+        // Other invariants check reads and timers against the log.
         (ClientRequest::Read(_), ClientResponse::Task(_) | ClientResponse::Absent)
+        | (ClientRequest::Timer(..), ClientResponse::Timer(_))
         | (ClientRequest::ReadEvents(_), ClientResponse::Events(_)) => true,
         _ => false,
     };
@@ -335,6 +346,7 @@ fn missing(checker: &OperationChecker<'_>, operation: &Operation, what: Missing)
             | ClientRequest::Resume(task)
             | ClientRequest::Delete(task)
             | ClientRequest::Run(task)
+            | ClientRequest::Timer((task, _), _)
             | ClientRequest::ChangeOccurrence(task, ..)
             | ClientRequest::Backfill(task, ..),
             Missing::Task,

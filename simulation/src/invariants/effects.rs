@@ -6,10 +6,12 @@ use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::timer::TimerEvent;
 use escapement_domain::workflow::WorkflowEvent;
 
 use crate::definitions::{CALENDAR, EVENT, FILTER_FIELD, QUEUE};
 use crate::evidence::{AdmissionChange, ClientRequest, Evidence, Operation, WorkflowChange};
+use crate::timers::TimerCall;
 
 /// The records that client commands caused, by correlation id.
 pub(super) type Effects<'a> = BTreeMap<String, Vec<&'a Record>>;
@@ -38,6 +40,7 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
         | Event::BackfillStarted { .. }
         | Event::EventPublished { .. }
         | Event::Chain(_)
+        | Event::Timer(..)
         | Event::Workflow(WorkflowEvent::ApprovalDecided { .. } | WorkflowEvent::WorkflowResumed { .. }, _)
         | Event::BulkCommitted { .. } => !record.header.correlation_id.is_empty(),
         // The scheduler's own events on an execution inherit the correlation id of its requester.
@@ -136,6 +139,14 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
         (ClientRequest::PutCalendar(requested), Event::CalendarPut { name, calendar, .. }) => {
             **requested == *calendar && **name == *CALENDAR
         }
+        (
+            ClientRequest::Timer((requested, name), TimerCall::Set { parameters: wanted, .. }),
+            Event::Timer(TimerEvent::Set { task, key, parameters: Some(found), .. }, _),
+        ) => (requested, name) == (task, key) && found.text() == Some(wanted),
+        (
+            ClientRequest::Timer((requested, name), TimerCall::Cancel),
+            Event::Timer(TimerEvent::Cancelled { task, key, .. }, _),
+        ) => (requested, name) == (task, key),
         (ClientRequest::Hold(hold), event) => admission_change_may_cause(hold, event),
         (ClientRequest::Publish(side), Event::EventPublished { name, payload: found, .. }) => {
             **name == *EVENT && found.text() == Some(&format!("{{\"{}\":{side}.0}}", FILTER_FIELD.0))
@@ -158,6 +169,10 @@ fn admission_change_may_cause(hold: &AdmissionChange, event: &Event) -> bool {
         (AdmissionChange::PutGate(requested, wanted), PlacementEvent::GatePut { gate, capacity, .. }) => {
             (requested, wanted) == (gate, capacity)
         }
+        (
+            AdmissionChange::PutRate(requested, most, wanted),
+            PlacementEvent::GatePut { gate, capacity, rate: Some(rate), .. },
+        ) => (requested, most, wanted) == (gate, capacity, rate),
         (AdmissionChange::DeleteLimit(requested), PlacementEvent::GateDeleted { gate }) => requested == gate,
         (AdmissionChange::PauseQueue(true), PlacementEvent::QueuePaused { queue })
         | (AdmissionChange::PauseQueue(false), PlacementEvent::QueueResumed { queue }) => **queue == *QUEUE,

@@ -251,8 +251,8 @@ fn check_hold(
     occurrence: Occurrence,
     held: bool,
 ) -> Result<(), String> {
-    if matches!(occurrence, Occurrence::Backfill { .. }) {
-        return ensure(!held, || "holds a backfill execution".into());
+    if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. }) {
+        return ensure(!held, || "holds the execution of a backfill or timer".into());
     }
     let is_step = matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
     let is_backfill = origins.is_backfill_step(occurrence);

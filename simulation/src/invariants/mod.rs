@@ -16,6 +16,7 @@ mod delivered;
 mod duplicate;
 mod early;
 mod effects;
+mod expired;
 mod fencing;
 mod fold;
 mod followed;
@@ -33,6 +34,7 @@ mod opened_rules;
 mod overdue;
 mod overlap;
 mod phantom;
+mod rates;
 mod retried;
 mod run_origins;
 mod served;
@@ -40,6 +42,7 @@ mod served;
 mod tampering;
 mod task_history;
 mod task_model;
+pub(crate) mod timers;
 mod vacuity;
 pub(crate) mod workflows;
 
@@ -50,7 +53,7 @@ use crate::evidence::{Evidence, Violation};
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 23] = [
+const CHECKS: [(&str, Check); 26] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -74,6 +77,9 @@ const CHECKS: [(&str, Check); 23] = [
     ("cancelled", cancelled::check),
     ("corrected", corrected::check),
     ("overdue", overdue::check),
+    ("rate", rates::check_rates),
+    ("per-key", rates::check_keys),
+    ("expired", expired::check),
 ];
 
 /// The invariants that assume correct or monotonic time. If all clocks ran ahead together, *corrected*

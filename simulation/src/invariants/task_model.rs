@@ -159,7 +159,10 @@ impl TaskModel {
             Event::TaskScheduled { execution, occurrence, held, .. } => {
                 let backfill = matches!(occurrence, Occurrence::Backfill { .. });
                 // The cluster learns of a lent start when it can no longer prevent it.
-                let alone = !backfill && event.lent().is_none() && self.rules.overlap != Overlap::Allow;
+                let alone = !backfill
+                    && event.timer().is_none()
+                    && event.lent().is_none()
+                    && self.rules.overlap != Overlap::Allow;
                 self.open.insert(
                     *execution,
                     OpenExecution {

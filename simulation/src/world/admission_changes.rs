@@ -43,6 +43,9 @@ pub(super) async fn apply_change(
         AdmissionChange::PutGate(gate, capacity) => {
             service.limit_service().put_gate(caller, gate, capacity).await.map(drop)
         }
+        AdmissionChange::PutRate(gate, capacity, rate) => {
+            service.limit_service().put_limit(caller, gate, capacity, Some(rate)).await.map(drop)
+        }
         AdmissionChange::DeleteLimit(gate) => service.limit_service().delete_gate(caller, gate).await,
         AdmissionChange::PauseQueue(paused) => {
             service.limit_service().pause_queue(caller, QUEUE, paused).await.map(drop)

@@ -27,6 +27,7 @@ mod process;
 mod quorum;
 mod storage;
 mod target;
+mod timer_clients;
 mod watch;
 mod workflow_clients;
 
@@ -201,6 +202,9 @@ impl World {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
         }
+        if self.settings.profile == Profile::Timers {
+            tokio::task::spawn_local(timer_clients::operate(self.clone()));
+        }
         if self.settings.profile.has_agents() {
             agents::start(&self);
         }
@@ -298,6 +302,7 @@ impl World {
     }
 
     fn close(&self) -> Evidence {
+        self.check_timer_values();
         let now = self.context.now();
         let mut counts = *self.counts.borrow();
         let messages = self.network_faults.counts();

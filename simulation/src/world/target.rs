@@ -33,6 +33,8 @@ pub(super) struct Target {
 #[derive(Default)]
 struct WitnessLog {
     attempts: Vec<Attempt>,
+    /// The values that each attempt on a node received.
+    values: Vec<(ExecutionId, String)>,
     /// Nodes whose process is being killed.
     dying: BTreeSet<NodeId>,
 }
@@ -66,6 +68,11 @@ impl Target {
             .filter(|attempt| attempt.ended == u64::MAX)
             .for_each(|attempt| attempt.ended = now);
         attempts
+    }
+
+    /// Takes the values that attempts on nodes received, each as a JSON document or empty.
+    pub(super) fn take_values(&self) -> Vec<(ExecutionId, String)> {
+        std::mem::take(&mut self.witnessed.lock().values)
     }
 
     /// Records the start of an attempt on a node or an external worker.
@@ -159,6 +166,8 @@ impl Executor for TargetExecutor {
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
         let guard = self.target.begin(self.node, AttemptStart::from(&order));
+        let values = order.values.as_ref().map(|values| values.document.clone()).unwrap_or_default();
+        self.target.witnessed.lock().values.push((order.execution, values));
         let context = self.target.context.clone();
         let Behaviour { takes_ms, fails_per_mille } = Behaviour::of(&order.action);
         let (fails, stops) = context.draw(|rng| (rng.per_mille(fails_per_mille), rng.below(STOPS_WITHIN_MS)));

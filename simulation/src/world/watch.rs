@@ -183,6 +183,10 @@ impl World {
         let lost = self.hosts.borrow().values().any(needs_recovery) || self.changing.get();
         let hosts = self.busy_hosts();
         let loans = state.tasks().iter().filter(|task| state.loan_of(task).is_some()).count();
+        let expiry = state.tasks().iter().find_map(|task| state.expiry_of(task));
+        if let Some(due) = state.next_timer().or(expiry).or(state.queue().next_renewal()) {
+            return Some(format!("a timer, a deletion or the renewal of a rate is due at {due}"));
+        }
         let unfinished = active + open + queued + staged + hosts + loans > 0
             || !behind.is_empty()
             || lost

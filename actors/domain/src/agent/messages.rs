@@ -94,7 +94,7 @@ pub enum AgentRequest {
 /// News about one attempt, from the node that its agent is connected to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptUpdate {
-    /// The agent. It must hold the attempt.
+    /// The agent. It must hold the attempt. For an external worker, named in the same way, only `stored_on` applies.
     pub agent: AgentId,
     /// The execution.
     pub execution: ExecutionId,
@@ -184,7 +184,7 @@ pub enum AgentEvent {
         execution: ExecutionId,
         /// The fencing token of the attempt.
         token: u64,
-        /// The agent.
+        /// The agent or external worker.
         name: Arc<str>,
         /// The node.
         node: NodeId,

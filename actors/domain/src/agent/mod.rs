@@ -52,6 +52,9 @@ pub fn agent_id(tenant: TenantId, name: &Arc<str>) -> AgentId {
     (if is_node_host(name) { TenantId::CLUSTER } else { tenant }, name.clone())
 }
 
+/// The format from which an [`AttemptUpdate`] can name an external worker.
+pub const WORKER_OUTPUT_SINCE: u8 = 21;
+
 /// A registered agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agent {

@@ -526,4 +526,6 @@ pub enum Event {
     Hook(crate::hook::HookEvent, Since<19>),
     /// An agent, a join token, or an attempt on an agent changed.
     Agent(crate::agent::AgentEvent, Since<20>),
+    /// A timer was set or cancelled.
+    Timer(crate::timer::TimerEvent, Since<21>),
 }

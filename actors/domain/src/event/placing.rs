@@ -9,13 +9,14 @@ use crate::command::WorkerCapabilities;
 use crate::configuration::SettingChange;
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::quota::Quota;
+use crate::rate::Rate;
 use crate::replica::placement::ConcurrencyLimit;
 use crate::timestamp::{Span, Timestamp};
 
 /// A change to an input of placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlacementEvent {
-    /// A pool or limit was created, or its capacity changed.
+    /// A pool or limit was created, or its capacity or rate changed.
     GatePut {
         /// The pool or limit.
         gate: ConcurrencyLimit,
@@ -23,6 +24,9 @@ pub enum PlacementEvent {
         version: u32,
         /// The capacity.
         capacity: u32,
+        /// The rate of a limit.
+        #[serde(with = "Since::<21>")]
+        rate: Option<Rate>,
     },
     /// A pool or limit was deleted.
     GateDeleted {
@@ -134,6 +138,11 @@ pub enum PlacementEvent {
         /// The format version that added this variant.
         since: Since<17>,
     },
+    /// Attempts that started more than a period ago stopped counting towards the rates of limits and keys.
+    RatesRenewed {
+        /// The format version that added this variant.
+        since: Since<21>,
+    },
 }
 
 impl PlacementEvent {
@@ -158,6 +167,7 @@ impl PlacementEvent {
             Self::QuotaPut { quota, .. } if *quota == Quota::default() => "QuotaDeleted",
             Self::QuotaPut { .. } => "QuotaPut",
             Self::QuotaRenewed { .. } => "QuotaRenewed",
+            Self::RatesRenewed { .. } => "RatesRenewed",
             Self::WorkerReconfigured { .. } => "WorkerReconfigured",
             Self::NodeLeaseChanged { .. } => "NodeLeaseChanged",
             Self::QueueAttendanceExpired { .. } => "QueueAttendanceExpired",

@@ -5,6 +5,7 @@ use crate::activity::Activity;
 use crate::agent::loan::Lent;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::security::SecurityEvent;
+use crate::timer::TimerOrigin;
 
 impl Event {
     /// The name of the event in the log, streams and notifications.
@@ -62,6 +63,7 @@ impl Event {
             Self::Notification(event) => event.name(),
             Self::LegalHold(event) => event.name(),
             Self::Hook(event, _) => event.name(),
+            Self::Timer(event, _) => event.name(),
             Self::Agent(event, _) => event.name(),
             Self::Alert(event) => event.name(),
             Self::Tenant(event) => event.name(),
@@ -108,6 +110,7 @@ impl Event {
             Self::Monitor(event) => event.task(),
             Self::Workflow(event, _) => Some(event.task()),
             Self::Agent(event, _) => event.task(),
+            Self::Timer(event, _) => Some(event.task()),
             _ => None,
         }
     }
@@ -158,6 +161,17 @@ impl Event {
                 binding.as_ref()?.lent.as_deref()
             }
             Self::TaskStarted { holder, .. } => holder.lent(),
+            _ => None,
+        }
+    }
+
+    /// The timer, if the event is its fire or its skip.
+    #[must_use]
+    pub fn timer(&self) -> Option<&TimerOrigin> {
+        match self {
+            Self::TaskScheduled { binding, .. } | Self::TaskSkipped { binding, .. } => {
+                binding.as_ref()?.timer.as_ref()
+            }
             _ => None,
         }
     }

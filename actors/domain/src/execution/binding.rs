@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::loan::Lent;
 use crate::codec::Since;
 use crate::task::sealed::Sealed;
+use crate::timer::TimerOrigin;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,4 +27,7 @@ pub struct Binding {
     /// Its loan, if its occurrence was lent to a host.
     #[serde(with = "Since::<20>")]
     pub lent: Option<Arc<Lent>>,
+    /// The timer that started it.
+    #[serde(with = "Since::<21>")]
+    pub timer: Option<TimerOrigin>,
 }

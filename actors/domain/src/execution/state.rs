@@ -133,6 +133,13 @@ pub enum Occurrence {
         /// The format version that added this variant.
         since: Since<19>,
     },
+    /// A timer.
+    Timer {
+        /// The sequence, in the tenant's log, of the record that set it.
+        sequence: u64,
+        /// The format version that added this variant.
+        since: Since<21>,
+    },
 }
 
 impl Occurrence {

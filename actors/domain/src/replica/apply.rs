@@ -312,7 +312,10 @@ impl<'a> ApplyContext<'a> {
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
             Request::PutCalendar { name, calendar } => self.put_calendar(name, calendar),
             Request::DeleteCalendar { name } => self.delete_calendar(name),
-            Request::PutGate { gate, capacity } => self.put_limit(gate, *capacity),
+            Request::PutGate { gate, capacity } => self.put_limit(gate, *capacity, None),
+            Request::PutRateLimit { gate, capacity, rate, .. } => {
+                self.put_limit(gate, *capacity, Some(*rate))
+            }
             Request::DeleteGate { gate } => self.delete_limit(gate),
             Request::PauseQueue { queue, paused } => self.pause_queue(queue, *paused),
             Request::SetPriority { execution, priority } => self.set_priority(*execution, *priority),
@@ -342,6 +345,8 @@ impl<'a> ApplyContext<'a> {
             Request::Notification(request) => self.notify(request),
             Request::LegalHold(request) => self.hold(request),
             Request::Hook(request, _) => self.hook(request),
+            Request::Timer(request, _) => self.timer(request),
+            Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
             Request::Quota(request) => self.put_quota(request),

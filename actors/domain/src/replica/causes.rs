@@ -41,6 +41,7 @@ impl Replica {
             Occurrence::Scheduled(_)
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
+            | Occurrence::Timer { .. }
             | Occurrence::Step { .. }
             | Occurrence::Moved(_)
             | Occurrence::Backfill { .. } => None,

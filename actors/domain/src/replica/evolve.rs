@@ -65,6 +65,7 @@ impl Replica {
             Event::Notification(event) => self.evolve_notifications(record, event),
             Event::LegalHold(event) => self.evolve_legal_holds(record, event),
             Event::Hook(event, _) => self.evolve_hooks(record, event),
+            Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
@@ -205,6 +206,7 @@ impl Replica {
     }
 
     fn evolve_occurrence(&mut self, record: &Record) {
+        self.settle_timer(record);
         match &record.event {
             Event::TaskScheduled { slot, .. } if record.event.lent().is_some() => {
                 self.settle_lent(*slot, 1);
@@ -285,6 +287,7 @@ impl Replica {
             Occurrence::Manual(_)
             | Occurrence::Backfill { .. }
             | Occurrence::Monitor { .. }
+            | Occurrence::Timer { .. }
             | Occurrence::Step { .. } => {}
         }
     }
@@ -382,12 +385,12 @@ impl Replica {
                         }
                     }
                 }
-                self.queue.grant(open);
+                self.queue.grant(open, self.logged);
                 if let Some(agent) = open.agent() {
                     self.hold_on_agent(&agent, id);
                 }
             }
-            Stage::RunningSteps { .. } => self.queue.grant(open),
+            Stage::RunningSteps { .. } => self.queue.grant(open, self.logged),
             Stage::Held | Stage::Retrying { .. } => {}
         }
     }
@@ -437,6 +440,7 @@ impl Replica {
         if open.rules.is_workflow() {
             self.workflows.forget(id);
         }
+        self.timers.closed(&open);
         self.backfill_execution_ended(open.occurrence);
         self.end_in_chain(&open, status, result_in(&record.event), record.header.sequence);
         self.publications.ended(open.occurrence);

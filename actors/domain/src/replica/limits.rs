@@ -10,6 +10,7 @@ use crate::event::{Event, PlacementEvent};
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{LIMITS_MAX, PAUSED_QUEUES_MAX, POOLS_MAX, RESOURCES_PER_TASK_MAX};
+use crate::rate::Rate;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Rules;
@@ -26,8 +27,9 @@ impl Replica {
         let at = record.header.at;
         let open = self.executions.values().map(|open| &**open).filter(|open| open.tenant == tenant);
         match placement {
-            PlacementEvent::GatePut { gate, version, capacity } => {
+            PlacementEvent::GatePut { gate, version, capacity, rate } => {
                 self.queue.put_limit(tenant, gate, *capacity, *version, at, open);
+                self.queue.set_rate(tenant, gate, *rate);
             }
             PlacementEvent::GateDeleted { gate } => self.queue.delete_limit(tenant, gate, open),
             PlacementEvent::QueuePaused { queue } => self.queue.pause(tenant, queue),
@@ -57,6 +59,7 @@ impl Replica {
                 self.queue.leave(tenant, queue);
             }
             PlacementEvent::QuotaPut { quota, .. } => self.evolve_quota(tenant, *quota),
+            PlacementEvent::RatesRenewed { .. } => self.queue.renew_rates(tenant, at),
             PlacementEvent::QuotaRenewed { .. } => self.queue.renew_rate_limit(tenant, at),
             PlacementEvent::WorkerReconfigured { node, incarnation, slots, offers, .. } => {
                 self.evolve_capacity((*node, *incarnation), *slots, offers);
@@ -75,11 +78,12 @@ impl ApplyContext<'_> {
         &mut self,
         gate: &ConcurrencyLimit,
         capacity: u32,
+        rate: Option<Rate>,
     ) -> Result<Accepted, Rejection> {
         let queue = &self.replica.queue;
         let is_pool = matches!(gate, ConcurrencyLimit::Pool(_));
         let version = match queue.limit(self.tenant, gate) {
-            Some(limit_state) if limit_state.capacity == capacity => {
+            Some(limit_state) if limit_state.capacity == capacity && limit_state.rate() == rate => {
                 return Ok(Accepted::Gate { version: limit_state.version });
             }
             Some(limit_state) => limit_state.version.saturating_add(1),
@@ -96,7 +100,7 @@ impl ApplyContext<'_> {
         };
         self.record(
             self.tenant,
-            Event::Placement(PlacementEvent::GatePut { gate: gate.clone(), version, capacity }),
+            Event::Placement(PlacementEvent::GatePut { gate: gate.clone(), version, capacity, rate }),
         );
         Ok(Accepted::Gate { version })
     }

@@ -25,6 +25,7 @@ pub mod corrections;
 pub mod deadlines;
 mod evolve;
 mod executions;
+mod expiry;
 pub mod hooks;
 mod incidents;
 mod index;
@@ -50,6 +51,7 @@ pub mod slots;
 pub mod snapshot;
 mod tasks;
 mod tenants;
+mod timers;
 pub mod unattended;
 mod users;
 pub mod window;
@@ -144,6 +146,7 @@ pub struct Replica {
     notifications: Notifications,
     legal_holds: LegalHolds,
     hooks: hooks::Hooks,
+    timers: timers::Timers,
     agents: agents::Agents,
     alerts: Alerts,
     monitors: Monitors,
@@ -202,6 +205,7 @@ impl Default for Replica {
             notifications: Notifications::default(),
             legal_holds: LegalHolds::default(),
             hooks: hooks::Hooks::default(),
+            timers: timers::Timers::default(),
             agents: agents::Agents::default(),
             alerts: Alerts::default(),
             monitors: Monitors::default(),

@@ -35,12 +35,12 @@ impl Replica {
         let whole = if id.is_step() { self.executions.get(&occurrence.run_of(id)).cloned() } else { None };
         let source = match &whole {
             Some(whole) => self.source_of_step(whole, occurrence, binding.as_deref()),
-            None if record.event.lent().is_some() => self.open_lent(slot, id),
-            None => self.open_in_task(slot, id),
+            None if record.event.lent().is_some() => self.open_lent(slot, id, occurrence),
+            None => self.open_in_task(slot, id, occurrence),
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
-        let actor =
-            Some(header.actor.clone()).filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
+        let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
+        let actor = Some(actor.clone()).filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
         let mut execution = Execution {
             id,
             task,
@@ -82,6 +82,7 @@ impl Replica {
         if whole.is_none() {
             self.backfill_execution_opened(occurrence);
             self.chains.began(&execution);
+            self.timers.opened(&execution);
             self.publications.began(occurrence);
         }
         self.quotas.change(execution.tenant, |used| used.open_executions += 1);
@@ -104,25 +105,27 @@ impl Replica {
 
     /// A lent occurrence has the rules under which it was lent. Its host has the action, so no order reads the
     /// definition.
-    fn open_lent(&mut self, slot: u32, id: ExecutionId) -> Option<Source> {
-        let source = self.open_in_task(slot, id)?;
+    fn open_lent(&mut self, slot: u32, id: ExecutionId, occurrence: Occurrence) -> Option<Source> {
+        let source = self.open_in_task(slot, id, occurrence)?;
         let (_, loan) = self.loan_of(self.tasks.get(slot)?)?;
         Some(Source { version: loan.task_version, rules: loan.rules.clone(), ..source })
     }
 
     /// Lists an execution among its task's open ones. A resumed workflow keeps the definition that it had.
-    fn open_in_task(&mut self, slot: u32, id: ExecutionId) -> Option<Source> {
+    fn open_in_task(&mut self, slot: u32, id: ExecutionId, occurrence: Occurrence) -> Option<Source> {
         let resumed = self.workflow_run(id).and_then(|run| {
             Some((run.version, Rules::of(&run.definition.open_definition().ok()?), run.definition.clone()))
         });
         let task = self.tasks.get_mut(slot)?;
-        task.activity.change(|activity| {
-            if activity.open.is_empty() {
-                // Most tasks have one at a time.
-                activity.open.reserve_exact(1);
-            }
-            activity.open.push(id);
-        });
+        if !matches!(occurrence, Occurrence::Timer { .. }) {
+            task.activity.change(|activity| {
+                if activity.open.is_empty() {
+                    // Most tasks have one at a time.
+                    activity.open.reserve_exact(1);
+                }
+                activity.open.push(id);
+            });
+        }
         let (version, rules, definition) = match resumed {
             Some((version, rules, definition)) => (version, Arc::new(rules), definition),
             None => (task.version, task.rules.clone(), task.definition.clone()),

@@ -48,8 +48,11 @@ impl Replica {
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
         let values = parameters::values(&definition.parameters, given.as_ref(), &cause);
         requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
+        let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
+        requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
         requesters.retain(|_| task.rules.is_workflow());
-        *binding = Some(Arc::new(Binding { parameters: Some(values), requesters, ..Binding::default() }));
+        *binding =
+            Some(Arc::new(Binding { parameters: Some(values), requesters, timer, ..Binding::default() }));
     }
 
     /// Who published the event of an occurrence, or started or retried an earlier step of its chain.

@@ -126,11 +126,14 @@ impl ApplyContext<'_> {
         events
     }
 
-    /// Starts a new minute for throttled tenants that have waiting executions.
+    /// Starts a new minute for throttled tenants that have waiting executions, and renews the rates that are due.
     pub(super) fn renew_rate_limits(&mut self) {
         let over: Vec<TenantId> = self.replica.queue.expired_rate_limits(self.at).collect();
         for tenant in over {
             self.record(tenant, Event::Placement(PlacementEvent::QuotaRenewed { since: Since }));
+        }
+        for tenant in self.replica.queue.due_renewals(self.at) {
+            self.record(tenant, Event::Placement(PlacementEvent::RatesRenewed { since: Since }));
         }
     }
 }

@@ -33,6 +33,7 @@ use super::publications::{Publication, Publications};
 use super::quotas::Quotas;
 use super::security::Security;
 use super::slots::{CHUNK, Chunk, Slots};
+use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
 use super::{Deletion, Replica, Tenant};
@@ -44,7 +45,10 @@ use crate::limits::SNAPSHOT_PART_BYTES_MAX;
 use crate::planted::{self, Bug};
 use crate::quota::Quota;
 use crate::record::Hash;
+use crate::timer::{PendingTimers, Timer};
 use crate::timestamp::{Span, Timestamp};
+
+const TIMERS_PER_PART: usize = 1_024;
 
 /// A consistent copy of the state that shares its tasks with it.
 #[derive(Clone, Debug)]
@@ -72,6 +76,7 @@ pub struct Snapshot {
     notifications: Notifications,
     legal_holds: LegalHolds,
     hooks: Hooks,
+    timers: BTreeMap<TaskKey, Arc<PendingTimers>>,
     agents: Agents,
     alerts: Alerts,
     monitors: Monitors,
@@ -132,6 +137,9 @@ struct Header {
     hooks: u64,
     #[serde(with = "Since::<20>")]
     agents: Agents,
+    /// The number of parts with timers, which follow those with hooks.
+    #[serde(with = "Since::<21>")]
+    timers: u64,
 }
 
 /// Why a snapshot cannot be restored.
@@ -176,6 +184,7 @@ impl Replica {
             notifications: self.notifications.clone(),
             legal_holds: self.legal_holds.clone(),
             hooks: self.hooks.clone(),
+            timers: self.timers.pending.clone(),
             agents: self.agents.clone(),
             alerts: self.alerts.clone(),
             monitors: self.monitors.clone(),
@@ -207,13 +216,14 @@ impl Replica {
         let backfills: Vec<(CommandId, Backfill)> = read_part("snapshot backfills", reader)?;
         let calendars: CalendarsSnapshot = read_part("snapshot calendars", reader)?;
         let chains = read_part("snapshot chains", reader)?;
-        let queue = read_part("snapshot queue", reader)?;
+        let queue = read_queue(reader)?;
         let zone_data = read_part("snapshot zone data", reader)?;
         let security = read_part_if(header.has_security, "snapshot secrets", reader)?;
         let notifications = read_notifications(&header, reader)?;
         let alerts = read_part_if(header.has_alerts, "snapshot alerts", reader)?;
         let workflows = read_workflows(header.workflows, reader)?;
         let hooks = read_hooks(header.hooks, reader)?;
+        let timers = Timers::restore(read_timers(header.timers, reader)?, executions.values());
         let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.is_leased());
         let leased = executions.values().filter(|open| outside(open)).map(|open| open.id).collect();
         let mut pool_users = UsageCounts::default();
@@ -241,6 +251,7 @@ impl Replica {
             notifications,
             legal_holds: header.legal_holds,
             hooks,
+            timers,
             alerts,
             agents: header.agents,
             monitors: header.monitors,
@@ -321,6 +332,11 @@ impl Snapshot {
             trackers: self.notifications.trackers.len() as u64,
             workflows: self.workflows.len() as u64,
             hooks: self.hooks.all.len() as u64,
+            timers: self
+                .timers
+                .values()
+                .map(|pending| pending.count().div_ceil(TIMERS_PER_PART) as u64)
+                .sum(),
             agents: self.agents.clone(),
             has_alerts: self.alerts != Alerts::default(),
             monitors: self.monitors.clone(),
@@ -348,6 +364,7 @@ impl Snapshot {
         write_part(&self.calendars.to_snapshot(), writer)?;
         write_part(&self.chains, writer)?;
         write_part(&self.queue, writer)?;
+        self.queue.key_windows.iter().try_for_each(|window| write_part(window, writer))?;
         write_part(&self.zone_data, writer)?;
         if header.has_security {
             write_part(&self.security, writer)?;
@@ -360,7 +377,8 @@ impl Snapshot {
             write_part(&self.alerts, writer)?;
         }
         self.workflows.iter().try_for_each(|run| write_part(run, writer))?;
-        self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))
+        self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))?;
+        self.timers.iter().try_for_each(|(task, pending)| write_timers(*task, pending, writer))
     }
 
     /// The hash of the state.
@@ -381,6 +399,14 @@ impl Snapshot {
         debug_assert!(written.is_ok(), "digesting cannot fail");
         Hash(digesting.0.finalize().into())
     }
+}
+
+fn read_queue(reader: &mut dyn Read) -> Result<placement::QueueSnapshot, SnapshotError> {
+    let mut queue: placement::QueueSnapshot = read_part("snapshot queue", reader)?;
+    for _ in 0..queue.key_window_count {
+        queue.key_windows.push(read_part("snapshot rate of a key", reader)?);
+    }
+    Ok(queue)
 }
 
 fn read_publications(count: u64, reader: &mut dyn Read) -> Result<Publications, SnapshotError> {
@@ -408,6 +434,24 @@ fn read_hooks(count: u64, reader: &mut dyn Read) -> Result<Hooks, SnapshotError>
         hooks.insert(id, stored);
     }
     Ok(hooks)
+}
+
+/// The parts have a fixed size, because the chunks in memory differ between replicas.
+fn write_timers(task: TaskKey, pending: &PendingTimers, writer: &mut dyn Write) -> io::Result<()> {
+    let mut timers = pending.by_key().peekable();
+    while timers.peek().is_some() {
+        write_part(&(task, Vec::from_iter(timers.by_ref().take(TIMERS_PER_PART))), writer)?;
+    }
+    Ok(())
+}
+
+fn read_timers(parts: u64, reader: &mut dyn Read) -> Result<BTreeMap<TaskKey, Vec<Timer>>, SnapshotError> {
+    let mut all = BTreeMap::<TaskKey, Vec<Timer>>::new();
+    for _ in 0..parts {
+        let (task, timers): (TaskKey, Vec<Timer>) = read_part("snapshot timers", reader)?;
+        all.entry(task).or_default().extend(timers);
+    }
+    Ok(all)
 }
 
 fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned), SnapshotError> {

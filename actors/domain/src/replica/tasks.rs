@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
         let (slot, tenant) = (current.slot, self.tenant);
         self.as_scheduler(|step| step.write_off_loan((tenant, task)));
         let current = self.own_task(task)?;
-        let open = current.activity.open.iter().filter_map(|id| self.replica.executions.get(id));
+        let open = self.replica.open_executions_of(current).filter_map(|id| self.replica.executions.get(id));
         let stops: Vec<Event> =
             open.filter_map(|open| execution_rules::stop(open, CancelCause::TaskDeleted)).collect();
         for event in stops {
@@ -138,6 +138,7 @@ impl ApplyContext<'_> {
         let current = self.own_task(task)?;
         same_version(current, expected_version)?;
         self.check_references(self.tenant, task, rules)?;
+        self.check_timers_kept(task, rules)?;
         task_rules::nothing_overdue(current, self.at)?;
         task_rules::check_first_instant_unsettled(current, next, self.stamped)?;
         let version = current.version.saturating_add(1);

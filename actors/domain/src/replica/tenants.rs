@@ -67,7 +67,7 @@ impl Replica {
         for slot in slots {
             let Some(task) = self.tasks.get(slot) else { continue };
             let id = task.id;
-            let open = task.activity.open.clone();
+            let open: Vec<ExecutionId> = self.open_executions_of(task).copied().collect();
             open.into_iter().for_each(|execution| self.forget_execution(execution));
             self.forget_task(tenant, id, slot);
         }
@@ -86,6 +86,7 @@ impl Replica {
         self.backfills.retain(|_, backfill| backfill.task != task);
         self.chains.link(tenant, task, None);
         self.deadlines.forget((tenant, task));
+        self.timers.forget((tenant, task));
     }
 
     fn forget_execution(&mut self, id: ExecutionId) {
@@ -96,6 +97,7 @@ impl Replica {
         self.detach_execution(id, None);
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
+            self.timers.closed(&open);
             let less = |count: u64| count.saturating_sub(1);
             self.quotas.change(open.tenant, |used| used.open_executions = less(used.open_executions));
         }

@@ -64,6 +64,7 @@ pub fn describe(trigger: &Trigger) -> String {
                 AfterCondition::AnyFailed => format!("after {tasks} ended with at least one failure"),
             }
         }
+        Trigger::Timer { .. } => "when one of its timers is due".into(),
         Trigger::Manual => "only when started manually".into(),
     }
 }

@@ -144,7 +144,9 @@ impl Schedule {
                 Ok(Self(Plan::Interval { every: *every, anchor }))
             }
             Trigger::Once { at, .. } => Ok(Self(Plan::Once(in_range("/at", *at)?))),
-            Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual => Ok(Self(Plan::Never)),
+            Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. } => {
+                Ok(Self(Plan::Never))
+            }
         }
     }
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::action::Action;
 use super::definition::{CircuitBreaker, Definition};
+use crate::codec::Since;
+use crate::rate::Rate;
 
 /// The resources that an execution uses, any of which can block it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,6 +21,20 @@ pub struct Claims {
     pub max_concurrent: Option<u32>,
     /// Its target and circuit breaker.
     pub guard: Option<Guard>,
+    /// Its limits for each value of a parameter.
+    #[serde(with = "Since::<21>")]
+    pub per_key: Option<Arc<PerKey>>,
+}
+
+/// Limits on the executions of a task that have the same value of a parameter.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PerKey {
+    /// The parameter whose value is the key.
+    pub parameter: String,
+    /// How many executions with one key may run at once.
+    pub max_concurrent: Option<u32>,
+    /// How often attempts with one key may start.
+    pub rate: Option<Rate>,
 }
 
 /// A target behind a circuit breaker.
@@ -42,6 +58,7 @@ impl Claims {
                 .collect(),
             labels: definition.labels.iter().map(|(name, value)| label(name, value)).collect(),
             max_concurrent: definition.max_concurrent,
+            per_key: definition.per_key.clone(),
             guard: definition
                 .circuit_breaker
                 // Each step has a breaker for its own target.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
+use super::claims::PerKey;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
 use super::trigger::Trigger;
@@ -100,6 +101,15 @@ pub struct Definition {
     /// How far ahead its occurrences are lent to its host, which then runs them without the cluster.
     #[serde(with = "Since::<20>")]
     pub offline: Option<Span>,
+    /// How long after it has finished the task is deleted.
+    #[serde(with = "Since::<21>")]
+    pub delete_after: Option<Span>,
+    /// How long its ended executions are kept; `None` for the setting of each node.
+    #[serde(with = "Since::<21>")]
+    pub keep_executions: Option<Span>,
+    /// Its limits for each value of a parameter.
+    #[serde(with = "Since::<21>")]
+    pub per_key: Option<Arc<PerKey>>,
 }
 
 /// The rights with which a definition was saved.
@@ -162,6 +172,9 @@ impl Definition {
             hosts: None,
             lost_after: None,
             offline: None,
+            delete_after: None,
+            keep_executions: None,
+            per_key: None,
         }
     }
 

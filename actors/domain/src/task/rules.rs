@@ -74,6 +74,15 @@ pub struct Rules {
     /// How far ahead its occurrences are lent to its host.
     #[serde(with = "Since::<20>")]
     pub offline: Option<Span>,
+    /// Whether its trigger is timers.
+    #[serde(with = "Since::<21>")]
+    pub has_timers: bool,
+    /// How long after it has finished the task is deleted.
+    #[serde(with = "Since::<21>")]
+    pub delete_after: Option<Span>,
+    /// How long its ended executions are kept; `None` for the setting of each node.
+    #[serde(with = "Since::<21>")]
+    pub keep_executions: Option<Span>,
 }
 
 /// The dependencies of a task.
@@ -108,7 +117,7 @@ pub enum Timing {
         /// Whether an instant that was past at creation is run all the same.
         run_if_past: bool,
     },
-    /// No instants: it starts manually, on an event, or after other tasks.
+    /// No instants: it starts manually, by a timer, on an event, or after other tasks.
     Unscheduled,
 }
 
@@ -186,7 +195,9 @@ impl Rules {
             },
             Trigger::Interval { .. } | Trigger::Rrule { .. } => Timing::Recurring,
             Trigger::Once { at, if_past } => Timing::Once { at: *at, run_if_past: *if_past == IfPast::Run },
-            Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual => Timing::Unscheduled,
+            Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. } => {
+                Timing::Unscheduled
+            }
         };
         let requirement = Requirement::of(definition);
         let host_wait =
@@ -221,6 +232,9 @@ impl Rules {
             step_resources,
             lost_after: definition.lost_after,
             offline: definition.offline,
+            has_timers: matches!(definition.trigger, Trigger::Timer { .. }),
+            delete_after: definition.delete_after,
+            keep_executions: definition.keep_executions,
         }
     }
 

@@ -70,6 +70,11 @@ pub enum Trigger {
         /// The format version that added this trigger.
         since: Since<RRULE_FORMAT>,
     },
+    /// When one of its [timers](crate::timer) is due.
+    Timer {
+        /// The format version that added this trigger.
+        since: Since<21>,
+    },
 }
 
 /// How a cron expression is read.

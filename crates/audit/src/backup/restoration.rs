@@ -169,6 +169,7 @@ async fn settle(
             match &record.event {
                 Event::TaskMissed { count, .. } => restored.missed += u64::from(*count),
                 Event::TaskLost { .. } => restored.lost += 1,
+                Event::TaskSkipped { .. } if record.event.timer().is_some() => restored.missed += 1,
                 _ => {}
             }
         }
@@ -185,6 +186,11 @@ async fn settle(
         next = these.end;
         machine.settle(|state, index| state.mark_missed(index, stamp, these).map(&mut count))?;
         // Backpressure: only a few entries may wait to be written.
+        read_models.ready().await;
+    }
+    while forgo && machine.read(|state| state.next_timer()).is_some_and(|at| at < options.now) {
+        machine
+            .settle(|state, index| Ok::<_, TimetableError>(count(state.skip_overdue_timers(index, stamp))))?;
         read_models.ready().await;
     }
     restored.open = machine.read(|state| state.executions().len());

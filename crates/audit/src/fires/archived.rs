@@ -5,7 +5,7 @@ use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
 use super::ledger::Ledger;
-use super::{Fire, HostLedger, Range};
+use super::{Fire, HostLedger, Range, TimerLedger};
 use crate::archive::{Archive, AuditError};
 
 /// Records between two progress reports.
@@ -54,26 +54,34 @@ pub fn archived_fires(
     let mut ledgers = Vec::new();
     for tenant in heads.into_keys() {
         let mut ledger = Ledger::new(options.range, options.task, FIRES_MAX);
+        let mut timers = TimerLedger::new(options.range, options.task, FIRES_MAX);
+        let is_wanted = tenant != TenantId::CLUSTER && only.is_none_or(|only| only == tenant);
         let mut first = 1;
         if let Some((heading, state)) = &base {
             ledger.begin(tenant, state)?;
+            if is_wanted {
+                timers.begin(tenant, state)?;
+            }
             first = heading.chain(tenant).1.sequence + 1;
         }
         for record in log.walk_from(tenant, first) {
             let record = record.map_err(|error| archive.broken(error))?;
             ledger.take(&record)?;
+            if is_wanted {
+                timers.take(&record)?;
+            }
             done += 1;
             if done % PROGRESS_EVERY == 0 {
                 progress(done, total);
             }
         }
         as_of = as_of.max(ledger.last());
-        if tenant != TenantId::CLUSTER && only.is_none_or(|only| only == tenant) {
-            ledgers.push((tenant, first, ledger));
+        if is_wanted {
+            ledgers.push((tenant, first, ledger, timers));
         }
     }
     progress(total, total);
-    let close = |(tenant, first, ledger): (TenantId, u64, Ledger)| -> Result<TenantFires, AuditError> {
+    let close = |(tenant, first, ledger, timers): (TenantId, u64, Ledger, TimerLedger)| -> Result<TenantFires, AuditError> {
         let mut fires = ledger.close(as_of)?;
         if let Some(mut hosts) = HostLedger::of(&fires) {
             for record in log.walk_from(tenant, first) {
@@ -82,6 +90,8 @@ pub fn archived_fires(
             }
             hosts.close(&mut fires);
         }
+        fires.extend(timers.close(as_of).after(None));
+        fires.sort_by_key(Fire::position);
         Ok(TenantFires { tenant: archive.name(tenant), fires })
     };
     Ok((as_of, ledgers.into_iter().map(close).collect::<Result<_, AuditError>>()?))

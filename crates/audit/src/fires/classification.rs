@@ -221,7 +221,18 @@ impl TaskTimeline {
 
 /// An occurrence that is neither moved nor lent.
 pub(super) fn classified(task: TaskId, at: Timestamp, (status, reason, settled): Classification) -> Fire {
-    Fire { at, moved_from: None, task, status, reason, settled, hosts: None, lent_to: None, handled_at: None }
+    Fire {
+        at,
+        moved_from: None,
+        task,
+        status,
+        reason,
+        settled,
+        hosts: None,
+        lent_to: None,
+        handled_at: None,
+        timer: None,
+    }
 }
 
 /// Classifies a fired occurrence by its due time and its latest due time.

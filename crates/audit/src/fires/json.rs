@@ -22,6 +22,9 @@ pub fn fire_json(fire: &Fire, tenant: &str) -> Value {
         "log_index": settled.map(|settled| settled.log_index),
         "seq": settled.map(|settled| settled.sequence),
     });
+    if let Some(timer) = &fire.timer {
+        rendered["timer_key"] = json!(timer.key);
+    }
     if let Some(host) = &fire.lent_to {
         rendered["lent_to"] = json!(host);
     }

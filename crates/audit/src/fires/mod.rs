@@ -20,6 +20,7 @@ mod period;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod timers;
 
 use std::sync::Arc;
 
@@ -33,6 +34,7 @@ pub use self::archived::{FiresOptions, TenantFires, archived_fires};
 pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
 pub use self::json::{fire_json, totals_json};
 pub use self::ledger::{InitialTaskState, Ledger, ReconciliationError};
+pub use self::timers::{FireTimer, ReconciledTimers, TimerLedger, TimerReason};
 
 /// A fire at most this long after its due time is on time. This allows for a leader change.
 pub const ON_TIME: Span = Span::seconds(1);
@@ -135,8 +137,10 @@ pub enum FireReason {
     Handover,
     /// It was lent, and whether its host started it is unknown.
     OutcomeUnknown,
-    /// It was lent, and the log has more than one outcome for it.
+    /// It was lent or is a timer, and the log has more than one outcome for it.
     Duplicate,
+    /// A reason that only a timer can have.
+    Timer(TimerReason),
 }
 
 impl FireReason {
@@ -161,6 +165,7 @@ impl FireReason {
             Self::Handover => "handover",
             Self::OutcomeUnknown => "outcome_unknown",
             Self::Duplicate => "duplicate",
+            Self::Timer(reason) => reason.name(),
         }
     }
 
@@ -198,6 +203,7 @@ impl FireReason {
             Self::Handover => "it fell between a change of the task and the end of its host's loan".into(),
             Self::OutcomeUnknown => "it was lent to a host, and whether that host started it is unknown".into(),
             Self::Duplicate => "the log records more than one outcome for it".into(),
+            Self::Timer(reason) => reason.explanation().into(),
         }
     }
 }
@@ -224,6 +230,8 @@ pub struct Fire {
     pub lent_to: Option<Arc<str>>,
     /// When that host started or skipped it, which may be long before the event that settled it.
     pub handled_at: Option<Timestamp>,
+    /// The timer, if it is one.
+    pub timer: Option<FireTimer>,
 }
 
 /// The event that settled an occurrence.
@@ -240,6 +248,13 @@ pub struct Settled {
 }
 
 impl Fire {
+    /// Its position in a listing. A task can have many timers at one time, so a timer has its sequence in place of
+    /// the task, whose id is always greater.
+    #[must_use]
+    pub fn position(&self) -> (Timestamp, TaskId) {
+        (self.at, self.timer.as_ref().map_or(self.task, |timer| TaskId(timer.sequence.into())))
+    }
+
     /// The delay between the scheduled time and the fire.
     #[must_use]
     pub fn lateness(&self) -> Option<Span> {
@@ -250,7 +265,10 @@ impl Fire {
     /// Whether the log is inconsistent about this occurrence.
     #[must_use]
     pub fn is_discrepancy(&self) -> bool {
-        let is_unexplained = matches!(self.reason, Some(FireReason::Unsettled | FireReason::Groundless));
+        let is_unexplained = matches!(
+            self.reason,
+            Some(FireReason::Unsettled | FireReason::Groundless | FireReason::Timer(TimerReason::Overtaken))
+        );
         self.status == FireStatus::Unexpected || is_unexplained
     }
 }
@@ -264,10 +282,13 @@ impl Totals {
     #[must_use]
     pub fn of(fires: &[Fire]) -> Self {
         let mut totals = Self::default();
-        for fire in fires {
-            totals.0[fire.status as usize] += 1;
-        }
+        fires.iter().for_each(|fire| totals.add(fire));
         totals
+    }
+
+    /// Counts one more.
+    pub fn add(&mut self, fire: &Fire) {
+        self.0[fire.status as usize] += 1;
     }
 
     /// The number with this status.

@@ -3,6 +3,7 @@
 mod hosts;
 mod loans;
 mod overrides;
+mod timers;
 
 use escapement_domain::event::{Event, PauseCause, SkipReason};
 use escapement_domain::execution::state::Occurrence;

@@ -229,6 +229,7 @@ impl TaskTimeline {
                     Occurrence::Manual(_)
                     | Occurrence::Backfill { .. }
                     | Occurrence::Monitor { .. }
+                    | Occurrence::Timer { .. }
                     | Occurrence::Step { .. } => return,
                 }
                 self.count_run();
@@ -249,6 +250,7 @@ impl TaskTimeline {
                     }
                     Occurrence::Manual(_)
                     | Occurrence::Monitor { .. }
+                    | Occurrence::Timer { .. }
                     | Occurrence::Backfill { .. }
                     | Occurrence::Event(_)
                     | Occurrence::After { .. }
@@ -411,6 +413,6 @@ impl TaskTimeline {
 }
 
 /// The settlement recorded by the event with this header.
-fn settled_by(header: &RecordHeader, execution: Option<ExecutionId>) -> Settled {
+pub(super) fn settled_by(header: &RecordHeader, execution: Option<ExecutionId>) -> Settled {
     Settled { at: header.at, log_index: header.log_index, sequence: header.sequence, execution }
 }

@@ -1,6 +1,7 @@
 //! The task document of requests and responses: the schema, serialization and validation of each field.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use escapement_domain::agent::Hosts;
 use escapement_domain::codec;
@@ -25,6 +26,7 @@ use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
 use super::offline::{self, OFFLINE_RANGE};
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
+use super::rates::{self, PerKey};
 use super::trigger::{self, Trigger};
 use super::{
     Purpose, READ_ONLY, RequestedState, TaskNames, ValidatedTask, ValidationContext, http_call, inputs,
@@ -114,9 +116,16 @@ request_body! {
         /// How many of its executions may run at once. Further ones wait in the queue.
         #[schema(minimum = 1, maximum = 1000)]
         max_concurrent: Option<u32> = optional(read::integer(1..=OPEN_EXECUTIONS_PER_TASK_MAX as u32)),
+        /// Limits for each value of a parameter, such as one customer. Requires `overlap: allow`, unless the trigger
+        /// is `timer`.
+        per_key: Option<PerKey> = optional(PerKey::read),
         /// The task is paused after this many consecutive executions have failed permanently.
         #[schema(minimum = 1)]
         pause_after_failures: Option<u32> = optional(read::integer(1..=u32::MAX)),
+        /// With a `once` trigger: the task is deleted this long after it has finished. Default: it is kept.
+        delete_after: Option<Span> as Option<String> = optional(read::span(Span::ZERO..=SPAN_MAX)),
+        /// How long its ended executions are kept. Default: `execution.keep_executions` of each node.
+        keep_executions: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),
         /// Notifications that cover this task regardless of their task filter.
         #[schema(max_items = 16, example = json!(["qa"]))]
         notify: Vec<String> = optional(names::notifications) or Vec::new(),
@@ -142,6 +151,8 @@ impl TaskDefinition {
             hosts: definition.hosts,
             lost_after: definition.lost_after,
             offline: definition.offline,
+            delete_after: definition.delete_after,
+            keep_executions: definition.keep_executions,
             timeout: definition.timeout,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
@@ -160,6 +171,7 @@ impl TaskDefinition {
             end_at: definition.end_at,
             max_runs: definition.max_runs,
             max_concurrent: definition.max_concurrent,
+            per_key: definition.per_key.map(|limits| Arc::unwrap_or_clone(limits).into()),
             pause_after_failures: definition.pause_after_failures,
             notify: definition.notify,
             state: Some(state),
@@ -177,6 +189,8 @@ impl TaskDefinition {
             hosts: self.hosts,
             lost_after: self.lost_after,
             offline: self.offline,
+            delete_after: self.delete_after,
+            keep_executions: self.keep_executions,
             timeout: self.timeout,
             execution_timeout: self.execution_timeout,
             queue_timeout: self.queue_timeout,
@@ -197,6 +211,7 @@ impl TaskDefinition {
             end_at: self.end_at,
             max_runs: self.max_runs,
             max_concurrent: self.max_concurrent,
+            per_key: self.per_key.map(|limits| Arc::new(limits.into())),
             pause_after_failures: self.pause_after_failures,
             notify: self.notify,
             author: None,
@@ -238,6 +253,8 @@ pub(super) fn read(
         super::step_references::check(&mut definition, field, task_names, errors);
         hosts::check(&definition, field, errors);
         offline::check(&definition, field, errors);
+        rates::check(&definition, field, errors);
+        super::trigger_settings::check(&definition, field, errors);
         parameters::check(&mut definition, field, task_names, errors);
     }
     check_size(&definition, field, errors);

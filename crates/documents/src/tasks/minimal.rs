@@ -30,6 +30,7 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
         retry.retain(|name, value| name != "max_losses" || *value != Definition::MAX_LOSSES);
     }
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
+    fields.get_mut("per_key").into_iter().for_each(shorten);
     fields.get_mut("trigger").into_iter().for_each(shorten);
     fields.get_mut("action").into_iter().for_each(shorten);
     if let Some(mut steps) =
@@ -80,7 +81,7 @@ fn shorten_step(step: &mut Value) {
     }
 }
 
-/// Removes default values from a trigger or an action.
+/// Removes default values from a trigger, an action or `per_key`.
 fn shorten(part: &mut Value) {
     let Some(fields) = part.as_object_mut() else { return };
     if let Some(limits) = fields.get_mut("limits").and_then(Value::as_object_mut) {

@@ -51,8 +51,10 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
 }
 
 fn unmet_requirements(definition: &Definition) -> impl Iterator<Item = &'static str> {
-    let is_scheduled =
-        !matches!(definition.trigger, Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual);
+    let is_scheduled = !matches!(
+        definition.trigger,
+        Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. }
+    );
     let hosts = definition.hosts.as_deref();
     let names = hosts.map(|hosts| &hosts.selector.names);
     let host = names.filter(|names| names.len() == 1).and_then(|names| names.first());

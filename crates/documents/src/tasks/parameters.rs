@@ -136,7 +136,9 @@ pub(super) fn check(
             }
             Some(Ok(from)) => parameter.from = Some(from),
             Some(Err(detail)) => errors.add(format!("{place}/from"), detail),
-            None if parameter.default.is_none() && definition.trigger != Trigger::Manual => {
+            None if parameter.default.is_none()
+                && !matches!(definition.trigger, Trigger::Manual | Trigger::Timer { .. }) =>
+            {
                 errors.add(place, "this task starts by itself, so each parameter needs `default` or `from`");
             }
             None => {}
@@ -215,15 +217,27 @@ pub fn run_values(
 ) -> Result<Option<String>, Vec<ValidationError>> {
     let mut errors = ValidationErrors::default();
     let body = body.filter(|body| body.shape() != Shape::Null).map(|body| Field::new(body, ""));
-    let mut given = BTreeMap::new();
+    let mut values = None;
     if let Some(mut fields) = body.as_ref().and_then(|body| body.object(&mut errors)) {
-        let entries = |field: &Field<'_>, errors: &mut ValidationErrors| {
-            let entries = field.entries_up_to(PARAMETERS_MAX, "parameters", errors)?;
-            Some(entries.into_iter().map(|(name, value)| (name, value.node.compact())).collect())
-        };
-        given = fields.read("parameters", &mut errors, entries).unwrap_or_default();
+        values = fields.take("parameters").map(|field| field.node);
         fields.finish("a manual start", &mut errors);
     }
+    if errors.is_empty() { parameter_values(parameters, values) } else { Err(errors.into_vec()) }
+}
+
+/// Validates the field `parameters` of a request. Returns the given values as a JSON object, unless there are none.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn parameter_values(
+    parameters: &BTreeMap<String, Parameter>,
+    values: Option<Node<'_>>,
+) -> Result<Option<String>, Vec<ValidationError>> {
+    let mut errors = ValidationErrors::default();
+    let field = values.map(|values| Field::new(values, "/parameters"));
+    let entries = field.and_then(|field| field.entries_up_to(PARAMETERS_MAX, "parameters", &mut errors));
+    let given: BTreeMap<String, String> =
+        entries.into_iter().flatten().map(|(name, value)| (name, value.node.compact())).collect();
     let defaults = parameters.iter().filter(|(name, _)| !given.contains_key(*name));
     let defaults = defaults.filter_map(|(_, parameter)| parameter.default.as_ref());
     let bytes: usize = given.values().chain(defaults).map(String::len).sum();
@@ -256,7 +270,7 @@ fn check_values(
         if Json::parse(value).is_none_or(|value| depth(&value) > VALUE_DEPTH_MAX) {
             errors.add(place, format!("a value may be nested at most {VALUE_DEPTH_MAX} deep"));
         } else if let Err(error) =
-            ParameterSchema::compile(&parameter.schema).and_then(|schema| schema.check(value))
+            ParameterSchema::cached(&parameter.schema).and_then(|schema| schema.check(value))
         {
             errors.add(format!("{place}{}", error.pointer), error.detail);
         }

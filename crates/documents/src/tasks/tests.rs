@@ -6,6 +6,7 @@ mod hosts;
 mod offline;
 mod parameters;
 mod programs;
+mod rates;
 mod workflows;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;

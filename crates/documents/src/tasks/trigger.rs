@@ -7,6 +7,8 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SPAN_MAX};
 use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
 use escapement_domain::task::trigger as domain;
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::duration;
 use escapement_formats::json::{self, Encode, Field, Fields, ValidationErrors, request_body};
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -15,7 +17,7 @@ use utoipa::ToSchema;
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors};
 
-const AVAILABLE: [&str; 7] = ["cron", "interval", "once", "event", "after", "manual", "rrule"];
+const AVAILABLE: [&str; 8] = ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer"];
 
 /// When a task runs.
 #[derive(Debug, Serialize, ToSchema)]
@@ -49,7 +51,7 @@ pub(crate) enum Trigger {
     },
     /// Once, at a given time.
     Once {
-        /// The time.
+        /// The time. A request may give it relative to now, as in `in 30m` or `+30m`.
         at: String,
         /// What to do if the time has already passed. Default: `refuse`.
         #[serde(default)]
@@ -94,6 +96,8 @@ pub(crate) enum Trigger {
         #[serde(default)]
         dst: Dst,
     },
+    /// When one of its timers is due. Clients set them under `/timers` of the task.
+    Timer,
 }
 
 impl Syntax {
@@ -134,6 +138,7 @@ impl From<domain::Trigger> for Trigger {
                 condition: AfterCondition(condition),
             },
             domain::Trigger::Manual => Self::Manual,
+            domain::Trigger::Timer { .. } => Self::Timer,
             domain::Trigger::Rrule { rule, start, timezone, dst, .. } => {
                 Self::Rrule { rule, start, timezone, dst: dst.into() }
             }
@@ -166,6 +171,7 @@ pub(super) fn read(
         "event" => inputs::event(&mut fields, errors),
         "after" => after(&mut fields, names, errors),
         "manual" => Some(domain::Trigger::Manual),
+        "timer" => Some(domain::Trigger::Timer { since: Since }),
         other => {
             kind.unknown(other, "a trigger", &AVAILABLE, errors);
             return None;
@@ -221,7 +227,7 @@ fn once(
     errors: &mut ValidationErrors,
 ) -> Option<domain::Trigger> {
     let at_field = fields.required("at", errors);
-    let at = at_field.as_ref().and_then(|field| field.instant(errors));
+    let at = at_field.as_ref().and_then(|field| time(field, context.now, errors));
     let before = errors.len();
     let if_past = fields.read("if_past", errors, Field::word);
     let is_if_past_valid = errors.len() == before;
@@ -240,6 +246,20 @@ fn once(
         );
     }
     Some(domain::Trigger::Once { at, if_past })
+}
+
+/// Reads a timestamp, or a duration from now.
+fn time(field: &Field<'_>, now: Timestamp, errors: &mut ValidationErrors) -> Option<Timestamp> {
+    let text = field.node.string().unwrap_or_default();
+    let Some(delay) = text.strip_prefix("in ").or_else(|| text.strip_prefix('+')) else {
+        return field.instant(errors);
+    };
+    match duration::parse(delay) {
+        Ok(delay) if delay <= SPAN_MAX => return Some(now.plus(delay)),
+        Ok(_) => errors.add(&field.pointer, format!("a relative time may be at most {SPAN_MAX} from now")),
+        Err(detail) => errors.add(&field.pointer, detail),
+    }
+    None
 }
 
 fn after(

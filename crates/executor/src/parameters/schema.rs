@@ -3,8 +3,12 @@
 //! Invariant: validation reads no file or URL, and its work is bounded. Schemas cannot refer to other schemas,
 //! their size is limited, and patterns run on an engine without backtracking.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
 use escapement_formats::json::{ValidationError, escaped, shown, suggestion};
+use parking_lot::Mutex;
 use regex::RegexBuilder;
 use serde_json::Value;
 
@@ -17,6 +21,8 @@ const PATTERN_BYTES_MAX: usize = 256;
 const COMPILED_PATTERN_BYTES_MAX: usize = 512 * 1024;
 /// Messages can quote a value or a long `enum`.
 const MESSAGE_BYTES_MAX: usize = 512;
+/// The cache of compiled schemas is emptied when it has this many.
+const CACHED_MAX: usize = 128;
 const LOCATION: &str = "urn:escapement:parameter";
 
 /// Keywords whose value is a schema, a list of schemas, and an object of schemas.
@@ -78,6 +84,24 @@ impl std::fmt::Debug for ParameterSchema {
 }
 
 impl ParameterSchema {
+    /// As [`ParameterSchema::compile`], for a schema that checks many values.
+    ///
+    /// # Errors
+    /// The first problem, with a pointer into the schema.
+    pub fn cached(text: &str) -> Result<Arc<Self>, ValidationError> {
+        static CACHE: Mutex<BTreeMap<String, Arc<ParameterSchema>>> = Mutex::new(BTreeMap::new());
+        if let Some(schema) = CACHE.lock().get(text) {
+            return Ok(schema.clone());
+        }
+        let schema = Arc::new(Self::compile(text)?);
+        let mut cache = CACHE.lock();
+        if cache.len() >= CACHED_MAX {
+            cache.clear();
+        }
+        cache.insert(text.to_owned(), schema.clone());
+        Ok(schema)
+    }
+
     /// Compiles a schema from JSON text.
     ///
     /// # Errors

@@ -48,8 +48,11 @@ enum Placeholder<'t> {
 
 /// The number of `.` and `..` segments in a URL's path. Clients resolve them even if they are percent-encoded.
 fn dot_segments(url: &str) -> usize {
-    let path = url.split(['?', '#']).next().unwrap_or_default().to_ascii_lowercase().replace("%2e", ".");
-    path.split(['/', '\\']).filter(|segment| matches!(*segment, "." | "..")).count()
+    const SPELLINGS: [&str; 6] = [".", "%2e", "..", ".%2e", "%2e.", "%2e%2e"];
+    let path = url.split(['?', '#']).next().unwrap_or_default();
+    path.split(['/', '\\'])
+        .filter(|segment| SPELLINGS.iter().any(|dots| segment.eq_ignore_ascii_case(dots)))
+        .count()
 }
 
 /// The substitution of one action.
@@ -153,6 +156,10 @@ impl<'a> Substitution<'a> {
     /// The references in a text, in order.
     fn placeholders<'t>(&self, text: &'t str) -> Vec<(Range<usize>, Placeholder<'t>)> {
         let mut found = Vec::new();
+        // Most texts have no reference, and this test is cheaper than preparing the searches below.
+        if !text.contains("{{") {
+            return found;
+        }
         if self.expands_secrets {
             found.extend(
                 references(text).into_iter().map(|(range, secret)| (range, Placeholder::Secret(secret))),

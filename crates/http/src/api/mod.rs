@@ -16,5 +16,6 @@ pub(crate) mod schedules;
 pub(crate) mod secrets;
 pub(crate) mod tasks;
 pub(crate) mod test_results;
+pub(crate) mod timers;
 pub(crate) mod workers;
 pub(crate) mod workflows;

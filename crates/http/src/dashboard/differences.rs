@@ -11,7 +11,7 @@ use super::frame::Visitor;
 
 /// Field labels by JSON pointer. For a pointer that ends with `/`, the rest of the path is appended to the
 /// label.
-const FIELD_LABELS: [(&str, &str); 33] = [
+const FIELD_LABELS: [(&str, &str); 39] = [
     ("/action/shell", "Command"),
     ("/action/url", "URL"),
     ("/action/type", "Action"),
@@ -34,6 +34,10 @@ const FIELD_LABELS: [(&str, &str); 33] = [
     ("/end_at", "Not after"),
     ("/max_runs", "Maximum executions"),
     ("/max_concurrent", "Maximum concurrent executions"),
+    ("/per_key/parameter", "Parameter for limits per key"),
+    ("/per_key/max_concurrent", "Maximum concurrent executions per key"),
+    ("/per_key/rate", "Rate per key"),
+    ("/per_key", "Limits per key"),
     ("/hosts/match/", "Host label "),
     ("/hosts/names", "Host names"),
     ("/hosts/run", "Run on"),
@@ -43,6 +47,8 @@ const FIELD_LABELS: [(&str, &str); 33] = [
     ("/hosts/wait", "Wait for a host"),
     ("/lost_after", "Lost after"),
     ("/offline", "Runs offline for"),
+    ("/delete_after", "Delete after"),
+    ("/keep_executions", "Keep executions for"),
     ("/labels/", "Label "),
     ("/resources/", "Share of pool "),
 ];

@@ -1,6 +1,7 @@
 //! The limits page: pools, concurrency limits, queues, circuit breakers and workers.
 
 use askama::Template;
+use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
 use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, WorkerView};
 
@@ -52,7 +53,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let now = service.now();
     let mut gates: Vec<LimitRow> = Vec::new();
     for kind in [GateKind::Pools, GateKind::Limits] {
-        gates.extend(service.limit_service().gates(caller, kind).await?.into_iter().map(LimitRow::of));
+        gates.extend(service.limit_service().gates(caller, kind).await?.iter().flat_map(LimitRow::of));
     }
     let own = service
         .limit_service()
@@ -148,6 +149,10 @@ pub(super) async fn csv(visitor: Visitor) -> Page {
         for gate in service.limit_service().gates(caller, kind).await? {
             let values = [Some(gate.held), Some(gate.capacity.into()), Some(gate.waiting as u64), none()];
             row("limit", name_of(&gate.gate), "", values);
+            if let Some(rate) = gate.rate {
+                let values = [Some(gate.started), Some(rate.count.into()), Some(gate.waiting as u64), none()];
+                row("rate", format!("{} ({rate})", name_of(&gate.gate)), "", values);
+            }
         }
     }
     for view in
@@ -175,8 +180,16 @@ pub(super) async fn csv(visitor: Visitor) -> Page {
 }
 
 impl LimitRow {
-    fn of(view: GateView) -> Self {
-        Self::new(name_of(&view.gate), view.held, view.capacity.into(), view.waiting)
+    /// A row for its concurrency unless it has only a rate, and a row for its rate.
+    fn of(view: &GateView) -> impl Iterator<Item = Self> {
+        let row = |used, most: u32| Self::new(name_of(&view.gate), used, most.into(), view.waiting);
+        let concurrency =
+            (view.rate.is_none() || view.capacity < CAPACITY_MAX).then(|| row(view.held, view.capacity));
+        let rate = view.rate.map(|rate| Self {
+            held: format!("{} of {rate}", view.started),
+            ..row(view.started, rate.count)
+        });
+        concurrency.into_iter().chain(rate)
     }
 
     fn new(name: String, held: u64, capacity: u64, waiting: usize) -> Self {

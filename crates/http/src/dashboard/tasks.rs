@@ -224,6 +224,9 @@ async fn row(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<TaskRo
         marks: Marks::of(&runs),
         next: match (task.next_fire_at, task.state) {
             (Some(at), _) => Ok(visitor.zone.relative(now, at)),
+            (None, TaskState::Active) if matches!(task.definition.trigger, Trigger::Timer { .. }) => {
+                Err("by timer")
+            }
             (None, TaskState::Active) => Err("manual"),
             (None, state) => Err(state.word()),
         },

@@ -106,7 +106,7 @@ mod tests {
         assert!(!text.contains(COMPONENTS));
         assert!(schema["$defs"][TASK]["properties"]["trigger"].is_object());
         assert!(schema["$defs"][WORKFLOW]["properties"]["steps"].is_object());
-        assert_eq!(schema["$defs"]["LimitCapacity"]["required"], json!(["max_concurrent", "name", "kind"]));
+        assert_eq!(schema["$defs"]["LimitCapacity"]["required"], json!(["name", "kind"]));
         assert!(schema["anyOf"][2]["properties"]["notifications"].is_object());
         for part in text.split("\"#/$defs/").skip(1) {
             let name = part.split('"').next().unwrap_or_default();

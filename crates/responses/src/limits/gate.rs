@@ -2,13 +2,13 @@
 
 use escapement_domain::replica::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
-use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity};
+use escapement_service::limits::gate_input::PoolCapacity;
 use escapement_service::{BreakerView, Claimant, GateView, QueueView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::OpenEnum;
-use crate::received::{LimitCapacityFields, PoolCapacityFields};
+use crate::received::PoolCapacityFields;
 
 /// A pool: a limited resource of which each execution holds a share.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -48,9 +48,8 @@ pub struct Holder {
     pub share: u32,
 }
 
-/// A limit on concurrent executions for a label, a queue or the whole tenant.
+/// A limit on the concurrency and rate of executions for a label, a queue or the whole tenant.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
 pub struct Limit {
     /// The kind of limit, from the path.
     #[schema(value_type = LimitKind)]
@@ -58,8 +57,13 @@ pub struct Limit {
     /// The label (`name=value`), queue or tenant, from the path.
     #[schema(example = "team=qa")]
     pub name: String,
-    #[serde(flatten, deserialize_with = "LimitCapacityFields::deserialize")]
-    pub capacity: LimitCapacity,
+    /// Maximum concurrent executions; 1000000 if only a rate was set.
+    #[schema(minimum = 0, maximum = 1_000_000, example = 5)]
+    pub max_concurrent: u32,
+    /// How many attempts may start within any period; absent without a rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "100/s")]
+    pub rate: Option<String>,
     /// The number of running executions.
     pub running: u64,
     /// The running executions; at most 100 are listed.
@@ -190,7 +194,8 @@ impl Limit {
         Self {
             kind: kind.into(),
             name,
-            capacity: LimitCapacity { max_concurrent: view.capacity },
+            max_concurrent: view.capacity,
+            rate: view.rate.map(|rate| rate.to_string()),
             running: view.held,
             running_by: holders(view.holders),
             waiting: view.waiting,

@@ -41,6 +41,8 @@ pub struct AuditedFire {
     /// `overlap`, `overlap_queue_full`, `too_many_open`, `owner_disabled`, `quota_reached`, `calendar`,
     /// `by_hand`, `moved`, `paused`, `made_good`, `passed_over`, `clock_ahead`, `unsettled` or `groundless`.
     /// For a task with `offline` also `lent`, `awaiting_return`, `handover`, `outcome_unknown` or `duplicate`.
+    /// For a timer `cancelled`, `replaced`, `task_deleted`, `restored`, `paused`, `overdue`, `overtaken`, `early`,
+    /// `never_set` or `duplicate`.
     #[schema(required = true)]
     pub reason: Option<String>,
     /// The reason in a sentence.
@@ -70,6 +72,9 @@ pub struct AuditedFire {
     /// When that host started or skipped it, which may be long before `settled_at`. Absent if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handled_at: Option<String>,
+    /// The key, if the occurrence is a timer. Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer_key: Option<String>,
 }
 
 /// The outcomes of one step of an occurrence on each of its hosts.
@@ -159,6 +164,7 @@ impl AuditedFire {
             hosts: fire.hosts.iter().flatten().map(AuditedHosts::from).collect(),
             lent_to: fire.lent_to.as_deref().map(str::to_owned),
             handled_at: fire.handled_at.map(|at| at.to_string()),
+            timer_key: fire.timer.as_ref().map(|timer| timer.key.to_string()),
         }
     }
 }

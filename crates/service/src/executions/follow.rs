@@ -3,7 +3,7 @@
 //! A follower is woken by new output on this node. Output on other nodes and the execution's end are polled
 //! twice a second. Invariant: each line is delivered once, in order, with its cursor. A client that
 //! reconnects with the last cursor it saw misses nothing. Cursors are those of the storing node, so when an agent
-//! uploads to another node, the attempt's output starts again after a notice.
+//! or a worker uploads to another node, the attempt's output starts again after a notice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::Service;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{
-    AttemptRow, AttemptWorker, ExecutionRow, HistoryError, LineStream, OutputCursor, OutputLine, OutputQuery,
+    AttemptRow, ExecutionRow, HistoryError, LineStream, OutputCursor, OutputLine, OutputQuery,
 };
 
 /// The poll interval for anything that is not on this node.
@@ -199,8 +199,7 @@ impl OutputFollower {
             return None;
         }
         self.unreachable = None;
-        let has_moved = matches!(attempt.worker, AttemptWorker::Agent { has_moved: true, .. });
-        if !has_moved || self.after.is_none_or(|after| after.attempt != number) {
+        if !attempt.worker.has_output_moved() || self.after.is_none_or(|after| after.attempt != number) {
             return None;
         }
         let start = end_of_attempt(number.saturating_sub(1));

@@ -6,8 +6,8 @@ use crate::read_models::{
     AttemptRow, AttemptWorker, ExecutionRow, LineStream, OutputCursor, OutputLine, OutputPage,
 };
 
-/// Returns up to `limit` lines of an external attempt after a cursor. Only a ping has any: external workers
-/// keep their own output.
+/// Returns up to `limit` lines of an external attempt after a cursor. Only a ping has any: the output of
+/// external workers is stored on a node.
 pub(super) fn ping_output(
     row: &ExecutionRow,
     attempt: &AttemptRow,

@@ -189,7 +189,9 @@ impl ExecutionService<'_> {
                     break;
                 }
                 AttemptWorker::Outside(_) => Ok(ping_output(&row, attempt, after, limit)),
-                AttemptWorker::Node(node) | AttemptWorker::Agent { stored_on: Some(node), .. } => {
+                AttemptWorker::Node(node)
+                | AttemptWorker::OutsideWithOutput { stored_on: node, .. }
+                | AttemptWorker::Agent { stored_on: Some(node), .. } => {
                     let output = OutputQuery { execution: id, attempt: attempt.number, node, after, limit };
                     self.deps.outputs.read(output).await
                 }

@@ -6,14 +6,15 @@
 use std::sync::Arc;
 
 use escapement_documents::tasks::{
-    PROGRAMS_ALLOWED, WORKER_NAMES_ALLOWED, check_name, is_program, is_worker_name, url_error,
+    PROGRAMS_ALLOWED, WORKER_NAMES_ALLOWED, check_name, is_program, is_worker_name, read_rate, url_error,
 };
 use escapement_domain::limits::{CAPACITY_MAX, LABEL_BYTES_MAX, PRIORITY_MAX, WORKER_NAME_BYTES_MAX};
+use escapement_domain::rate::Rate;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::claims;
 use escapement_formats::json::{
-    Field, Node, ValidationError, ValidationErrors, read, read_object, request_body, shown, string_enum,
-    suggestion,
+    Field, Fields, Node, ValidationError, ValidationErrors, read, read_object, request_body, shown,
+    string_enum, suggestion,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -48,13 +49,25 @@ request_body! {
 }
 
 request_body! {
-    /// The capacity of a concurrency limit.
+    /// The concurrency and the rate of a limit. A request needs at least one of them.
     #[derive(Debug, ToSchema)]
     pub struct LimitCapacity("a limit") ignoring READ_ONLY {
-        /// Maximum concurrent executions.
-        #[schema(minimum = 0, maximum = 1_000_000, example = 5)]
-        max_concurrent: u32 = required(read::integer(0..=CAPACITY_MAX)),
+        /// How many attempts may start within any period, such as `100/s` or `5/10m`.
+        #[schema(example = "100/s")]
+        rate: Option<Rate> as Option<String> = optional(read_rate),
+        /// Maximum concurrent executions. Default with a `rate`: 1000000.
+        #[schema(required = false, minimum = 0, maximum = 1_000_000, example = 5)]
+        max_concurrent: u32 = required_among(|fields, errors| concurrency(fields, rate, errors)),
     }
+}
+
+fn concurrency(fields: &mut Fields<'_>, rate: Option<Rate>, errors: &mut ValidationErrors) -> Option<u32> {
+    let reader = read::integer(0..=CAPACITY_MAX);
+    // An invalid rate has been reported, and is not a missing one.
+    if rate.is_some() || !errors.is_empty() {
+        return fields.read("max_concurrent", errors, reader).or(Some(CAPACITY_MAX));
+    }
+    fields.read_required("max_concurrent", Some("a limit needs it unless it has a `rate`"), errors, reader)
 }
 
 request_body! {

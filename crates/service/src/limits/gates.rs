@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::rate::Rate;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::placement::{ConcurrencyLimit, LimitState};
 use escapement_domain::response::{Accepted, Rejection};
@@ -42,6 +44,10 @@ pub struct GateView {
     pub capacity: u32,
     /// The capacity in use.
     pub held: u64,
+    /// The rate of a limit.
+    pub rate: Option<Rate>,
+    /// The attempts that started within the last period of the rate.
+    pub started: u64,
     /// The number of waiting executions that need it, whatever else they wait for.
     pub waiting: usize,
     /// The holders and their shares, at most 100.
@@ -78,14 +84,31 @@ impl LimitService<'_> {
         gate: ConcurrencyLimit,
         capacity: u32,
     ) -> Result<(GateView, bool), ServiceError> {
+        self.put_limit(caller, gate, capacity, None).await
+    }
+
+    /// Creates or replaces a limit with an optional rate, and returns whether it is new.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn put_limit(
+        self,
+        caller: &Caller,
+        gate: ConcurrencyLimit,
+        capacity: u32,
+        rate: Option<Rate>,
+    ) -> Result<(GateView, bool), ServiceError> {
         caller.may(Permission::ManageLimits)?;
         let mut before = self.find_gate(caller, &gate);
         if before.is_none() {
             self.barrier().await?;
             before = self.find_gate(caller, &gate);
         }
-        let committed =
-            self.execute(caller, Intent::Shared(Request::PutGate { gate: gate.clone(), capacity })).await?;
+        let request = match rate {
+            Some(rate) => Request::PutRateLimit { gate: gate.clone(), capacity, rate, since: Since },
+            None => Request::PutGate { gate: gate.clone(), capacity },
+        };
+        let committed = self.execute(caller, Intent::Shared(request)).await?;
         let new = before.is_none() && committed.accepted == Accepted::Gate { version: 1 };
         // It was stored, so if it is missing it has been deleted since.
         let view = self.find_gate(caller, &gate).ok_or(ServiceError::Behind)?;
@@ -112,7 +135,7 @@ impl LimitService<'_> {
         Ok(self.deps.machine.read(|replica| {
             let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
             let gates = replica.queue().limits(tenant).filter(|(gate, _)| kind.has(gate));
-            gates.map(|(gate, state)| GateView::of(replica, tenant, gate, state)).collect()
+            gates.map(|(gate, state)| GateView::of(replica, tenant, gate, state, self.now())).collect()
         }))
     }
 
@@ -129,13 +152,19 @@ impl LimitService<'_> {
         self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
             let state = replica.queue().limit(tenant, gate)?;
-            Some(GateView::of(replica, tenant, gate, state))
+            Some(GateView::of(replica, tenant, gate, state, self.now()))
         })
     }
 }
 
 impl GateView {
-    fn of(replica: &Replica, tenant: TenantId, gate: &ConcurrencyLimit, state: &LimitState) -> Self {
+    fn of(
+        replica: &Replica,
+        tenant: TenantId,
+        gate: &ConcurrencyLimit,
+        state: &LimitState,
+        now: Timestamp,
+    ) -> Self {
         let claimant = |execution: ExecutionId| {
             let open = replica.execution(execution)?;
             Some(Claimant { execution, task: open.task, share: gate.share_of(open)? })
@@ -153,6 +182,8 @@ impl GateView {
             gate: gate.clone(),
             capacity: state.capacity,
             held: state.held(),
+            rate: state.rate(),
+            started: state.started(now),
             waiting,
             holders: holders.take(SHOWN_MAX).collect(),
             waiters: waiters.into_iter().filter_map(|(_, execution)| claimant(execution)).collect(),

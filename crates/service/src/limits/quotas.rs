@@ -9,6 +9,7 @@ use escapement_domain::hook::HookRequest;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::quota::{Quota, QuotaRequest};
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::timer::TimerRequest;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
@@ -103,7 +104,9 @@ impl LimitService<'_> {
             Intent::Shared(request) => {
                 matches!(
                     request,
-                    Request::PublishEvent { .. } | Request::Hook(HookRequest::Deliver { .. }, _)
+                    Request::PublishEvent { .. }
+                        | Request::Hook(HookRequest::Deliver { .. }, _)
+                        | Request::Timer(TimerRequest::Set { .. }, _)
                 )
             }
             Intent::Backfill { .. } | Intent::OfTask(..) => false,

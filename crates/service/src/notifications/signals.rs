@@ -215,7 +215,10 @@ impl<'a> Translator<'a> {
                 let found = self.service.task_service().find_task(self.caller.tenant(), task);
                 found.map_or(Span::ZERO, |found| jitter_of(task, at, found.rules.jitter))
             }
-            Occurrence::Moved(_) | Occurrence::Manual(_) | Occurrence::Event(_) => Span::ZERO,
+            Occurrence::Moved(_)
+            | Occurrence::Manual(_)
+            | Occurrence::Event(_)
+            | Occurrence::Timer { .. } => Span::ZERO,
             // These wait by design, have a scheduled time in the past, or run elsewhere.
             Occurrence::Backfill { .. }
             | Occurrence::After { .. }

@@ -21,6 +21,7 @@ use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::{Override, Phase, Task};
+use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -87,6 +88,12 @@ struct TaskHistory {
     deleted_at: Option<Timestamp>,
 }
 
+impl TaskHistory {
+    fn has_only_timers(&self) -> bool {
+        self.fire.is_none() && matches!(self.definition.trigger, Trigger::Timer { .. })
+    }
+}
+
 impl ScheduleService<'_> {
     /// Explains a task of the caller's tenant, even a deleted one: its schedule, its next `count` fires, what
     /// it is waiting for, and the outcome at time `at`.
@@ -124,6 +131,9 @@ impl ScheduleService<'_> {
             _ => Vec::new(),
         };
         let instant = match (at, &history) {
+            (Some(at), Some(history)) if history.has_only_timers() => {
+                Some(self.explained_timers(tenant, id, at, history).await?)
+            }
             (Some(at), Some(history)) => Some(self.explained(tenant, id, at, history)?),
             _ => None,
         };
@@ -161,6 +171,11 @@ impl ScheduleService<'_> {
         task: Option<&Task>,
         at: Timestamp,
     ) -> Result<TaskHistory, ServiceError> {
+        // Its stream may hold millions of timers, and no event in it would end the search.
+        if let Some(task) = task.filter(|it| it.rules.has_timers && (it.version == 1 || it.updated_at < at)) {
+            let definition = task.definition.open_definition()?;
+            return Ok(TaskHistory { fire: None, definition, created_at: task.created_at, deleted_at: None });
+        }
         let head = self.stream_head(tenant, id).await?;
         let stream = Source::Task(id, head);
         let range = Range { from: at, to: Timestamp(at.0 + 1) };
@@ -283,6 +298,27 @@ impl ScheduleService<'_> {
         Ok(ExplainedOccurrence { at, fire: history.fire.clone(), explanation, execution })
     }
 
+    /// Explains the timers that were due at a time, by the one that was set last: it may have replaced the others.
+    async fn explained_timers(
+        self,
+        tenant: TenantId,
+        id: TaskId,
+        at: Timestamp,
+        history: &TaskHistory,
+    ) -> Result<ExplainedOccurrence, ServiceError> {
+        let timers =
+            self.reconcile_timers(tenant, Some(id), Range { from: at, to: Timestamp(at.0 + 1) }).await?;
+        let fire = timers.after(None).last();
+        let history = TaskHistory { fire, definition: history.definition.clone(), ..*history };
+        let mut explained = self.explained(tenant, id, at, &history)?;
+        if let count @ 2.. = timers.count() {
+            explained.explanation += &format!(
+                "; it is the last of {count} timers for this time, which `escapement audit fires` lists"
+            );
+        }
+        Ok(explained)
+    }
+
     /// The latest backfill execution for a scheduled time.
     fn backfilled(
         self,
@@ -341,6 +377,7 @@ fn settles(event: &Event, at: Timestamp) -> bool {
             Occurrence::Scheduled(_) | Occurrence::Moved(_) => *scheduled_at == at,
             Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
+            | Occurrence::Timer { .. }
             | Occurrence::Backfill { .. }
             | Occurrence::Event(_)
             | Occurrence::After { .. }

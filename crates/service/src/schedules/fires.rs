@@ -9,6 +9,7 @@ mod from_state;
 mod hosts;
 #[cfg(test)]
 mod model;
+mod timers;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -25,11 +26,12 @@ use parking_lot::Mutex;
 use super::ScheduleService;
 
 pub(super) use self::from_state::calendars_unchanged_since;
+use self::timers::{BasesWithoutTimers, TIMERS_MAX};
 use crate::audit::service::may_audit;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::EventQuery;
-use escapement_audit::fires::{Fire, Ledger, Range, ReconciliationError, Totals};
+use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Totals};
 use escapement_formats::json::ValidationError;
 
 /// Events read per batch.
@@ -46,7 +48,7 @@ pub struct FiresQuery {
     pub range: Range,
     /// Only those of this task.
     pub task: Option<TaskId>,
-    /// Only those after this cursor.
+    /// Only those after this [position](Fire::position).
     pub after: Option<(Timestamp, TaskId)>,
     /// The page size.
     pub limit: usize,
@@ -65,11 +67,43 @@ pub struct FiresPage {
     pub next: Option<(Timestamp, TaskId)>,
 }
 
-/// The reconciliation of all occurrences in a range.
-#[derive(Clone)]
+/// The reconciliation of the scheduled occurrences in a range.
 struct Reconciliation {
     as_of: Timestamp,
-    fires: Arc<Vec<Fire>>,
+    fires: Vec<Fire>,
+}
+
+/// The scheduled occurrences and the timers in a range.
+struct FireListing {
+    scheduled: Reconciliation,
+    timers: ReconciledTimers,
+    totals: Totals,
+}
+
+impl FireListing {
+    fn page(&self, query: &FiresQuery) -> FiresPage {
+        let all = &self.scheduled.fires;
+        let begin = all.partition_point(|fire| Some(fire.position()) <= query.after);
+        let mut scheduled = all[begin..].iter().cloned().peekable();
+        let mut timers = self.timers.after(query.after).peekable();
+        let merged = std::iter::from_fn(|| {
+            let is_first =
+                |timer: &Fire| scheduled.peek().is_none_or(|fire| timer.position() < fire.position());
+            timers.next_if(is_first).or_else(|| scheduled.next())
+        });
+        let mut page =
+            FiresPage { as_of: self.scheduled.as_of, fires: Vec::new(), totals: self.totals, next: None };
+        for fire in merged {
+            let last = page.fires.last().map(Fire::position);
+            // An occurrence and one that was moved to its time share a cursor, so they must be on the same page.
+            if page.fires.len() >= query.limit && last != Some(fire.position()) {
+                page.next = last;
+                break;
+            }
+            page.fires.push(fire);
+        }
+        page
+    }
 }
 
 /// The cache key: tenant, range and optional task.
@@ -77,22 +111,27 @@ type ReconciliationKey = (String, Range, Option<TaskId>);
 
 /// Recent reconciliations, so that later pages are consistent and do not read the whole log again.
 #[derive(Default)]
-pub(crate) struct ReconciliationCache(Mutex<VecDeque<(ReconciliationKey, Reconciliation)>>);
+pub(crate) struct ReconciliationCache {
+    listings: Mutex<VecDeque<(ReconciliationKey, Arc<FireListing>)>>,
+    bases_without_timers: BasesWithoutTimers,
+}
 
 impl ReconciliationCache {
-    fn find(&self, key: &ReconciliationKey) -> Option<Reconciliation> {
-        self.0
-            .lock()
-            .iter()
-            .find(|(cached, _)| cached == key)
-            .map(|(_, reconciliation)| reconciliation.clone())
+    fn find(&self, key: &ReconciliationKey) -> Option<Arc<FireListing>> {
+        self.listings.lock().iter().find(|(cached, _)| cached == key).map(|(_, listing)| listing.clone())
     }
 
-    fn keep(&self, key: ReconciliationKey, reconciliation: &Reconciliation) {
-        let mut cached = self.0.lock();
+    /// Keeps a listing of which a page was served. A large one is released after its last page.
+    fn keep(&self, key: ReconciliationKey, listing: Arc<FireListing>, has_more: bool) {
+        let mut cached = self.listings.lock();
         cached.retain(|(known, _)| *known != key);
-        cached.push_front((key, reconciliation.clone()));
+        if has_more || listing.timers.count() <= FIRES_MAX {
+            cached.push_front((key, listing));
+        }
         cached.truncate(CACHED_RECONCILIATIONS);
+        while cached.iter().map(|(_, listing)| listing.timers.count()).sum::<usize>() > TIMERS_MAX {
+            cached.pop_back();
+        }
     }
 }
 
@@ -106,8 +145,8 @@ pub(crate) enum Source {
 }
 
 impl ScheduleService<'_> {
-    /// Returns the outcome of every scheduled occurrence in a range. Naming a tenant other than the caller's
-    /// requires a cluster-admin.
+    /// Returns the outcome of every scheduled occurrence and timer in a range. Naming a tenant other than the
+    /// caller's requires a cluster-admin.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -121,28 +160,23 @@ impl ScheduleService<'_> {
         self.await_history(caller.consistency).await?;
         let key = (name.to_owned(), query.range, query.task);
         let cached = query.after.and_then(|_| self.reconciliations.find(&key));
-        let Reconciliation { as_of, fires: all } = match cached {
-            Some(reconciliation) => reconciliation,
+        let listing = match cached {
+            Some(listing) => listing,
             None => {
-                let mut reconciliation = self.reconcile(name, tenant.is_some(), query).await?;
+                let mut scheduled = self.reconcile(name, tenant.is_some(), query).await?;
+                let mut timers = ReconciledTimers::default();
                 if let Some(number) = self.tenant_number(name) {
-                    let fires = Arc::make_mut(&mut reconciliation.fires);
-                    self.reconcile_hosts(number, fires).await?;
+                    self.reconcile_hosts(number, &mut scheduled.fires).await?;
+                    timers = self.reconcile_timers(number, query.task, query.range).await?;
                 }
-                self.reconciliations.keep(key, &reconciliation);
-                reconciliation
+                let mut totals = Totals::of(&scheduled.fires);
+                timers.after(None).for_each(|timer| totals.add(&timer));
+                Arc::new(FireListing { scheduled, timers, totals })
             }
         };
-        let begin = query.after.map_or(0, |after| all.partition_point(|fire| (fire.at, fire.task) <= after));
-        let place = |fire: &Fire| (fire.at, fire.task);
-        let end = begin.saturating_add(query.limit).min(all.len());
-        let last = all[begin..end].last().map(place);
-        // An occurrence and one that was moved to its time share a cursor, so they must be on the same page.
-        let fires: Vec<Fire> =
-            all[begin..].iter().take_while(|fire| Some(place(fire)) <= last).cloned().collect();
-        let more = begin + fires.len() < all.len();
-        let next = fires.last().map(|last| (last.at, last.task)).filter(|_| more);
-        Ok(FiresPage { as_of, fires, totals: Totals::of(&all), next })
+        let page = listing.page(query);
+        self.reconciliations.keep(key, listing, page.next.is_some());
+        Ok(page)
     }
 
     /// Reconciles every occurrence in a range.
@@ -166,7 +200,7 @@ impl ScheduleService<'_> {
             (None, _) => {}
         }
         let as_of = self.now().max(ledger.last());
-        Ok(Reconciliation { as_of, fires: ledger.close(as_of).map_err(refused)?.into() })
+        Ok(Reconciliation { as_of, fires: ledger.close(as_of).map_err(refused)? })
     }
 
     /// Feeds one task's events to the ledger, or all of the tenant's if any version of the task uses

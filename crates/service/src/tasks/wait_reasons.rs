@@ -43,10 +43,11 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
         waits.insert(0, Wait::of_task("owner_disabled", detail));
     }
+    waits.extend(of_timers(task, replica));
     let with_steps = |id: &ExecutionId| {
         std::iter::once(*id).chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
     };
-    let open = task.activity.open.iter().flat_map(with_steps).filter_map(|id| replica.execution(id));
+    let open = replica.open_executions_of(task).flat_map(with_steps).filter_map(|id| replica.execution(id));
     waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica)));
     if let Some((host, loan)) = replica.loan_of(task) {
         let end = if loan.recalled_at.is_some() { "it returns its recalled loan, or until " } else { "" };
@@ -57,6 +58,16 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         waits.extend(missing_offer(task, replica));
     }
     waits
+}
+
+fn of_timers(task: &Task, replica: &Replica) -> Option<Wait> {
+    let pending = replica.pending_timers(task.tenant, task.id)?;
+    let obstacle = replica.timer_obstacle(task).map(|reason| format!("; none fires while {reason}"));
+    let (count, first) = (pending.count(), pending.first()?.id().at);
+    Some(Wait::of_task(
+        "instant",
+        format!("pending timers: {count}, the first at {first}{}", obstacle.unwrap_or_default()),
+    ))
 }
 
 /// The first requirement of a task, or of its steps, that no worker or host satisfies.
@@ -105,6 +116,9 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
         (Phase::Active, None) if let Some(listening) = &task.rules.listens => {
             Wait::of_task("event", format!("waiting for an event `{}`", listening.name))
         }
+        (Phase::Active, None) if task.rules.has_timers => {
+            Wait::of_task("trigger", "it runs when one of its timers is due")
+        }
         (Phase::Active, None) if task.rules.timing == Timing::Unscheduled => {
             Wait::of_task("trigger", "it has no schedule and only runs when started manually")
         }
@@ -117,6 +131,7 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
 
 fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     let next = match task.rules.overlap {
+        _ if task.rules.has_timers => "timers fire regardless",
         Overlap::Skip => "the next occurrence is skipped while it runs",
         Overlap::QueueOne | Overlap::QueueAll => "the next occurrence waits while it runs",
         Overlap::CancelRunning => "the next occurrence cancels it",
@@ -177,6 +192,17 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
         Some(WaitsFor::Task(most)) => {
             let detail = format!("queued: its task already has {most} running (max_concurrent: {most})");
             ("max_concurrent", detail)
+        }
+        Some(WaitsFor::KeySlot(most)) => (
+            "per_key",
+            format!("queued: its key already has {most} running (per_key.max_concurrent: {most})"),
+        ),
+        Some(WaitsFor::KeyRate(rate)) => {
+            ("per_key", format!("queued: its key has reached its rate (per_key.rate: {rate})"))
+        }
+        Some(WaitsFor::Rate(gate, rate)) => {
+            let (reason, name) = gate_name(&gate);
+            (reason, format!("waiting for {name} (rate: {rate})"))
         }
         Some(WaitsFor::Minute(until)) => {
             let detail = format!(

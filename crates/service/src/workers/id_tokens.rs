@@ -42,6 +42,7 @@ pub fn id_token_source(
             "jti": format!("{}-{}", order.execution, order.attempt),
             "task_id": order.task.to_string(),
             "execution_id": order.execution.to_string(),
+            "fencing_token": order.fencing_token,
             "requested_by": order.requested_by,
             "permissions": permissions_of(&machine, order, &keys.current_roles()),
         })))

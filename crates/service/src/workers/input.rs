@@ -287,7 +287,7 @@ fn bounded(field: &Field<'_>, most: usize, errors: &mut ValidationErrors) -> Opt
     None
 }
 
-fn token(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u64> {
+pub(super) fn token(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u64> {
     let text = field.string(errors)?;
     // A malformed token is treated as stale, so that only the attempt's holder learns what a valid one looks
     // like.

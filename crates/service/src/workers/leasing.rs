@@ -50,6 +50,8 @@ pub struct LeasedExecution {
     pub row: Arc<ExecutionRow>,
     /// The task's payload for the worker, as JSON text.
     pub payload: Option<String>,
+    /// The values of its parameters as a JSON object. A step has those of its run.
+    pub parameters: Option<String>,
     /// The fencing token.
     pub token: u64,
     /// How long the lease lasts from now without a heartbeat; never beyond the attempt's timeout.
@@ -180,15 +182,17 @@ impl WorkerService<'_> {
             let open = replica.execution(id)?;
             let grant = open.grant().filter(|grant| grant.token == token)?;
             let lease = lease.min(open.rules.timeout);
+            let whole = replica.step_of(open).map_or(&**open, |(whole, ..)| whole);
             Some((
                 open.definition.clone(),
                 replica.cause_of(open),
                 replica.values_of(open),
+                whole.parameters().map(str::to_owned),
                 lease,
                 grant.since,
             ))
         });
-        let Some((definition, cause, values, lease, since)) = held else { return Ok(None) };
+        let Some((definition, cause, values, parameters, lease, since)) = held else { return Ok(None) };
         let Some((holds, until)) =
             self.remaining_lease(caller, id, token, lease, since, requested_at).await?
         else {
@@ -207,7 +211,7 @@ impl WorkerService<'_> {
                 return Ok(None);
             }
         };
-        Ok(Some(LeasedExecution { row, payload, token, holds, until }))
+        Ok(Some(LeasedExecution { row, payload, parameters, token, holds, until }))
     }
 
     /// Returns how long a lease still lasts and when it expires; `None` if it has ended.

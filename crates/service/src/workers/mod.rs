@@ -4,6 +4,7 @@ pub mod callbacks;
 pub(crate) mod id_tokens;
 pub mod input;
 pub mod leasing;
+pub mod output;
 pub(crate) mod service;
 
 crate::feature::feature_service! {

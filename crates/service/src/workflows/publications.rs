@@ -65,6 +65,7 @@ impl WorkflowService<'_> {
             Occurrence::Scheduled(_)
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
+            | Occurrence::Timer { .. }
             | Occurrence::Moved(_)
             | Occurrence::Backfill { .. } => None,
         };

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use crate::agent::protocol::AttemptId;
-use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt};
+use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
 use crate::command::AttemptResult;
 use crate::event::RequeueCause;
 use crate::execution::decide as execution_rules;
-use crate::execution::state::Execution;
+use crate::execution::state::{Execution, Holder};
 use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
@@ -45,6 +45,7 @@ impl ApplyContext<'_> {
             let found = self.replica.attempt_on_agent((execution, token));
             // Agents repeat an update until they learn that it was applied, so a stale one is routine.
             let Some((open, agent, held)) = found.filter(|(_, agent, _)| *agent == update.agent) else {
+                self.record_worker_output(update);
                 continue;
             };
             if let Some(node) = update.stored_on.filter(|node| held.stored_on != Some(*node)) {
@@ -65,6 +66,21 @@ impl ApplyContext<'_> {
             }
         }
         Ok(Accepted::Done)
+    }
+
+    /// Records the node that stores an attempt's output, if the update names the external worker that holds it.
+    fn record_worker_output(&mut self, update: &AttemptUpdate) {
+        let AttemptUpdate { agent: (tenant, name), execution, token, stored_on, .. } = update.clone();
+        let Some((open, node)) = self.replica.executions.get(&execution).zip(stored_on) else { return };
+        let is_holder = open.grant().is_some_and(|grant| {
+            grant.token == token && matches!(&grant.holder, Holder::Outside { worker, .. } if *worker == name)
+        });
+        if is_holder && open.tenant == tenant && self.replica.format >= WORKER_OUTPUT_SINCE {
+            self.record_agent(
+                tenant,
+                AgentEvent::OutputStored { task: open.task, execution, token, name, node },
+            );
+        }
     }
 
     pub(super) fn set_contact(

@@ -150,6 +150,11 @@ impl Chains {
 }
 
 impl Replica {
+    /// The tasks that wait for a task, including those of a bulk that is not created in full.
+    pub(super) fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
+        self.chains.graph.successors(tenant, task).chain(self.pending_successors(tenant, task)).collect()
+    }
+
     /// The chains.
     #[must_use]
     pub fn chains(&self) -> &Chains {

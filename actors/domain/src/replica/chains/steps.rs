@@ -38,8 +38,7 @@ impl ApplyContext<'_> {
 
     /// Rejects deleting a task that existing or pending tasks depend on.
     pub(in crate::replica) fn check_no_dependents(&self, task: TaskId) -> Result<(), Rejection> {
-        let mut tasks: Vec<TaskId> = self.replica.chains.graph.successors(self.tenant, task).collect();
-        tasks.extend(self.replica.pending_successors(self.tenant, task));
+        let tasks = self.replica.dependents(self.tenant, task);
         if tasks.is_empty() { Ok(()) } else { Err(Rejection::TaskAwaited { tasks }) }
     }
 

@@ -101,6 +101,7 @@ impl Queue {
     ) {
         self.reclassify(gate, open, |queue, _| {
             queue.change(tenant, |tenant_queue| {
+                tenant_queue.set_rate(gate, None);
                 tenant_queue.limits.remove(gate);
                 tenant_queue.touch_all();
             });
@@ -226,6 +227,7 @@ impl Queue {
             known.failed_at = back(known.failed_at);
         }
         self.rewind_rate_limits(to);
+        self.change_all_windows(|window| window.set_back(to));
         // Waiting workers will renew this soon.
         self.attended.values_mut().for_each(|until| *until = back(*until));
         let ends = self.attended.iter().map(|((tenant, queue), until)| (*until, *tenant, queue.clone()));

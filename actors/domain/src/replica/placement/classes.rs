@@ -61,6 +61,8 @@ pub(super) struct QueueClass {
 #[derive(Clone, Debug, Default)]
 struct Waiting {
     turns: BTreeMap<u64, ExecutionId>,
+    /// Executions that their [key](super::keys) holds back.
+    parked: BTreeMap<u64, ExecutionId>,
     admitted: bool,
 }
 
@@ -87,7 +89,7 @@ impl QueueClass {
 
     /// Adds a sub-queue.
     pub(super) fn add(&mut self, sub_queue: SubQueue, admitted: bool) {
-        self.sub_queues.insert(sub_queue, Waiting { turns: BTreeMap::new(), admitted });
+        self.sub_queues.insert(sub_queue, Waiting { admitted, ..Waiting::default() });
     }
 
     /// Adds an execution to an existing sub-queue. Returns whether the head of the class changed.
@@ -107,11 +109,34 @@ impl QueueClass {
         self.head() != before
     }
 
+    /// Adds a parked execution to an existing sub-queue.
+    pub(super) fn push_parked(&mut self, sub_queue: &SubQueue, turn: u64, id: ExecutionId) {
+        if let Some(waiting) = self.sub_queues.get_mut(sub_queue) {
+            self.length += usize::from(waiting.parked.insert(turn, id).is_none());
+        }
+    }
+
+    /// Parks one turn and unparks another. Returns whether the head of the class changed.
+    pub(super) fn exchange(&mut self, sub_queue: &SubQueue, park: Option<u64>, unpark: Option<u64>) -> bool {
+        let before = self.head();
+        let Some(waiting) = self.sub_queues.get_mut(sub_queue) else { return false };
+        let head = |waiting: &Waiting| {
+            waiting.turns.keys().next().filter(|_| waiting.admitted).map(|turn| (*turn, sub_queue.clone()))
+        };
+        if let Some(head) = head(waiting) {
+            self.heads.remove(&head);
+        }
+        waiting.parked.extend(park.and_then(|turn| waiting.turns.remove_entry(&turn)));
+        waiting.turns.extend(unpark.and_then(|turn| waiting.parked.remove_entry(&turn)));
+        self.heads.extend(head(waiting));
+        self.head() != before
+    }
+
     /// Removes an execution. Returns `None` if it was absent, otherwise whether its sub-queue is now empty.
     pub(super) fn remove(&mut self, sub_queue: &SubQueue, turn: u64) -> Option<bool> {
         let waiting = self.sub_queues.get_mut(sub_queue)?;
         let first = waiting.turns.first_key_value().map(|(turn, _)| *turn);
-        waiting.turns.remove(&turn)?;
+        waiting.turns.remove(&turn).or_else(|| waiting.parked.remove(&turn))?;
         self.length -= 1;
         let next = waiting.turns.first_key_value().map(|(turn, _)| *turn);
         if waiting.admitted && first == Some(turn) {
@@ -120,7 +145,7 @@ impl QueueClass {
                 self.heads.insert((next, sub_queue.clone()));
             }
         }
-        let nothing_left = waiting.turns.is_empty();
+        let nothing_left = waiting.turns.is_empty() && waiting.parked.is_empty();
         if nothing_left {
             self.sub_queues.remove(sub_queue);
         }
@@ -147,11 +172,14 @@ impl QueueClass {
     pub(super) fn waiting_for_target(&self, target: &str) -> usize {
         let sub_queues =
             self.sub_queues.iter().filter(|(sub_queue, _)| sub_queue.target.as_deref() == Some(target));
-        sub_queues.map(|(_, waiting)| waiting.turns.len()).sum()
+        sub_queues.map(|(_, waiting)| waiting.turns.len() + waiting.parked.len()).sum()
     }
 
-    /// All of its executions, by sub-queue and turn.
+    /// All of its executions, unordered.
     pub(super) fn all(&self) -> impl Iterator<Item = (u64, ExecutionId)> {
-        self.sub_queues.values().flat_map(|waiting| waiting.turns.iter().map(|(turn, id)| (*turn, *id)))
+        self.sub_queues
+            .values()
+            .flat_map(|waiting| waiting.turns.iter().chain(&waiting.parked))
+            .map(|(turn, id)| (*turn, *id))
     }
 }

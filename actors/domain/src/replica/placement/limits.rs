@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::rate_window::RateWindow;
 use super::shares::OVERTAKES_MAX;
+use crate::codec::Since;
 use crate::identifier::ExecutionId;
+use crate::rate::Rate;
 use crate::timestamp::Timestamp;
 
 /// A limit on a tenant's concurrent executions.
@@ -40,6 +43,7 @@ pub struct LimitState {
     /// How many executions have overtaken the oldest waiting one since an oldest one last passed.
     pub(super) passed: u32,
     held: u64,
+    pub(super) window: Option<RateWindow>,
 }
 
 /// The part of a limit that a snapshot stores. The holders are derived from the running executions.
@@ -49,11 +53,13 @@ pub(super) struct LimitSnapshot {
     version: u32,
     updated_at: Timestamp,
     passed: u32,
+    #[serde(with = "Since::<21>")]
+    window: Option<RateWindow>,
 }
 
 impl LimitState {
     pub(super) fn new(capacity: u32, version: u32, updated_at: Timestamp) -> Self {
-        Self { capacity, version, updated_at, holders: BTreeMap::new(), passed: 0, held: 0 }
+        Self { capacity, version, updated_at, holders: BTreeMap::new(), passed: 0, held: 0, window: None }
     }
 
     /// The amount in use.
@@ -62,9 +68,28 @@ impl LimitState {
         self.held
     }
 
-    /// Whether `amount` is available.
+    /// Its rate, if it has one.
+    #[must_use]
+    pub fn rate(&self) -> Option<Rate> {
+        self.window.as_ref().map(|window| window.rate)
+    }
+
+    /// The attempts that count towards its rate at `now`.
+    #[must_use]
+    pub fn started(&self, now: Timestamp) -> u64 {
+        self.window.as_ref().map_or(0, |window| window.started(now))
+    }
+
+    /// Its rate, if that admits fewer attempts than its capacity does.
+    pub(super) fn binding_rate(&self) -> Option<Rate> {
+        let free = u64::from(self.capacity).saturating_sub(self.held);
+        self.rate().filter(|_| free > 0 && !self.has(free))
+    }
+
+    /// Whether `amount` is available, under both its capacity and its rate.
     pub(super) fn has(&self, amount: u64) -> bool {
         self.held + amount <= u64::from(self.capacity)
+            && self.window.as_ref().is_none_or(|window| window.has(amount))
     }
 
     pub(super) fn take(&mut self, execution: ExecutionId, amount: u32) {
@@ -87,10 +112,14 @@ impl LimitState {
 
     pub(super) fn to_snapshot(&self) -> LimitSnapshot {
         let Self { capacity, version, updated_at, passed, .. } = *self;
-        LimitSnapshot { capacity, version, updated_at, passed }
+        LimitSnapshot { capacity, version, updated_at, passed, window: self.window.clone() }
     }
 
     pub(super) fn restore(stored: &LimitSnapshot) -> Self {
-        Self { passed: stored.passed, ..Self::new(stored.capacity, stored.version, stored.updated_at) }
+        Self {
+            passed: stored.passed,
+            window: stored.window.clone(),
+            ..Self::new(stored.capacity, stored.version, stored.updated_at)
+        }
     }
 }

@@ -9,6 +9,7 @@ use super::breakers::Breaker;
 use super::hosts::HostLanes;
 use super::limits::{ConcurrencyLimit, LimitSnapshot, LimitState};
 use super::rate_limit::StartRateLimit;
+use super::rates::KeyWindow;
 use super::shares::{LEVELS, OvertakeCounts, Rounds, Share};
 use super::tenant_queue::{TenantQueue, level_of, takes_a_slot};
 use super::worker::{Condition, Workers};
@@ -44,6 +45,8 @@ pub struct Queue {
     pub(super) throttled: BTreeSet<TenantId>,
     /// External queues that were reported as unattended, and still are.
     pub(super) reported: BTreeSet<(TenantId, Arc<str>)>,
+    /// The first renewal of a rate of each tenant.
+    pub(super) renewals: BTreeSet<(Timestamp, TenantId)>,
 }
 
 /// The tenant order for one kind of worker.
@@ -71,6 +74,11 @@ pub struct QueueSnapshot {
     rate_limits: BTreeMap<TenantId, StartRateLimit>,
     #[serde(with = "Since::<17>")]
     reported: BTreeSet<(TenantId, Arc<str>)>,
+    #[serde(with = "Since::<21>")]
+    pub(in crate::replica) key_window_count: u64,
+    /// Each follows as a part of its own, because their number is unbounded.
+    #[serde(skip)]
+    pub(in crate::replica) key_windows: Vec<KeyWindow>,
 }
 
 impl Queue {
@@ -123,13 +131,14 @@ impl Queue {
     }
 
     /// Records a grant.
-    pub(in crate::replica) fn grant(&mut self, execution: &Execution) {
+    pub(in crate::replica) fn grant(&mut self, execution: &Execution, at: Timestamp) {
         let tenant = execution.tenant;
         let level = level_of(execution);
         let tenant_queue = self.tenants.entry(tenant).or_default();
         tenant_queue.hold(execution);
         tenant_queue.granted(execution);
         tenant_queue.begin(execution);
+        tenant_queue.count_start(execution, at);
         if takes_a_slot(execution) {
             self.rounds.passed.granted(level, &self.waiting);
             tenant_queue.shares[usize::from(level)].since = self.rounds.last();
@@ -219,6 +228,7 @@ impl Queue {
                 None => drop(tenant_queue.lane_shares.remove(&key)),
             }
         }
+        tenant_queue.rates.list_in(&mut self.renewals, tenant);
         if tenant_queue.is_idle() {
             self.tenants.remove(&tenant);
         }
@@ -283,6 +293,7 @@ impl Queue {
         self.startable.retain(|(_, owner)| *owner != tenant);
         self.hosts.forget(tenant);
         self.throttled.remove(&tenant);
+        self.renewals.retain(|(_, owner)| *owner != tenant);
         self.reported.retain(|(owner, _)| *owner != tenant);
     }
 
@@ -304,6 +315,7 @@ impl Queue {
 
     /// The part of the queue that a snapshot stores.
     pub(in crate::replica) fn keep(&self) -> QueueSnapshot {
+        let key_windows = self.key_windows();
         let mut kept = QueueSnapshot {
             rounds: self.rounds.clone(),
             since: Vec::new(),
@@ -314,6 +326,8 @@ impl Queue {
             attended: self.attended.iter().map(|(queue, until)| (queue.clone(), *until)).collect(),
             rate_limits: self.rate_limits(),
             reported: self.reported.clone(),
+            key_window_count: key_windows.len() as u64,
+            key_windows,
         };
         for (tenant, tenant_queue) in &self.tenants {
             for (level, (share, waiting)) in
@@ -382,6 +396,7 @@ impl Queue {
             queue.tenants.entry(tenant).or_default().passed.insert(name, passed);
         }
         queue.restore_rate_limits(kept.rate_limits);
+        queue.restore_windows(kept.key_windows);
         let tenants: Vec<TenantId> = queue.tenants.keys().copied().collect();
         for tenant in tenants {
             queue.change(tenant, TenantQueue::touch_all);

@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 use super::breakers::{Breaker, BreakerState};
 use super::classes::{AdmissionCondition, QueueClass, QueueClassKey, SubQueue};
+use super::keys::{Key, Keys};
 use super::limits::{ConcurrencyLimit, LimitState};
 use super::rate_limit::StartRateLimit;
+use super::rates::Rates;
 use super::shares::{LEVELS, OvertakeCounts, Share};
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TaskId};
@@ -30,6 +32,8 @@ pub(super) struct TenantQueue {
     pub(super) paused: BTreeSet<Arc<str>>,
     /// Its per-minute rate limit, if any.
     pub(super) rate_limit: Option<StartRateLimit>,
+    pub(super) rates: Rates,
+    pub(super) keys: Keys,
     /// Overtaking counts of its non-empty external queues.
     pub(super) passed: BTreeMap<Arc<str>, OvertakeCounts>,
     pub(super) shares: [Share; LEVELS],
@@ -65,6 +69,7 @@ impl TenantQueue {
             && self.breakers.is_empty()
             && self.paused.is_empty()
             && self.rate_limit.is_none()
+            && self.rates.of_keys.is_empty()
             && self.running.is_empty()
     }
 
@@ -105,7 +110,12 @@ impl TenantQueue {
         if !self.classes.get(&key).is_some_and(|class| class.has_sub_queue(&sub_queue)) {
             self.add(&key, &sub_queue);
         }
-        if let Some(class) = self.classes.get_mut(&key) {
+        if let Some((own_key, limits)) = Key::of(execution)
+            && let Some(class) = self.classes.get_mut(&key)
+        {
+            class.push_parked(&sub_queue, execution.turn, execution.id);
+            self.push_keyed(execution, own_key, limits);
+        } else if let Some(class) = self.classes.get_mut(&key) {
             let was_runnable = class.is_runnable();
             let another = class.push(&sub_queue, execution.turn, execution.id);
             // A new head of an already runnable class matters only if the class waits at a limit.
@@ -157,6 +167,7 @@ impl TenantQueue {
         if another {
             self.touch(key);
         }
+        self.remove_keyed(execution);
         true
     }
 
@@ -201,7 +212,7 @@ impl TenantQueue {
     }
 
     /// Everything that an execution takes up while it runs.
-    fn held_by(&self, execution: &Execution) -> Vec<(ConcurrencyLimit, u32)> {
+    pub(super) fn held_by(&self, execution: &Execution) -> Vec<(ConcurrencyLimit, u32)> {
         let mut held = self.demands(execution);
         // A workflow that counted against its tenant could leave no room for its own steps.
         if self.limits.contains_key(&ConcurrencyLimit::Tenant) && !execution.rules.is_workflow() {
@@ -211,6 +222,7 @@ impl TenantQueue {
     }
 
     fn change_running(&mut self, execution: &Execution, by: i32) {
+        self.change_running_of_key(execution, by);
         if !execution.id.is_step() {
             count(&mut self.running, &execution.task, by);
             self.recheck_condition(&AdmissionCondition::Task(execution.task));
@@ -269,7 +281,7 @@ impl TenantQueue {
     }
 
     /// Records that a queue class has a new head.
-    fn touch(&mut self, key: QueueClassKey) {
+    pub(super) fn touch(&mut self, key: QueueClassKey) {
         self.unsettled |= !key.demands.is_empty();
         self.changed.insert((key.level, key.requirement));
     }
@@ -373,7 +385,7 @@ impl TenantQueue {
         self.limits.get(gate).is_some_and(|limit_state| *amount > limit_state.capacity)
     }
 
-    /// Whether the tenant is at its concurrency limit.
+    /// Whether the tenant is at the concurrency or the rate of its limit.
     pub(super) fn is_full(&self) -> bool {
         self.limits.get(&ConcurrencyLimit::Tenant).is_some_and(|limit_state| !limit_state.has(1))
     }
@@ -430,7 +442,7 @@ impl TenantQueue {
 }
 
 /// Adjusts a count, and removes the entry at zero.
-fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i32) {
+pub(super) fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i32) {
     let mut entry = match counts.entry(of.clone()) {
         Entry::Occupied(entry) => entry,
         Entry::Vacant(entry) => entry.insert_entry(0),

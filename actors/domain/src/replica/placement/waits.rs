@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use super::limits::ConcurrencyLimit;
+use super::keys::Key;
+use super::limits::{ConcurrencyLimit, LimitState};
 use super::queue::Queue;
 use crate::execution::state::{Execution, Stage};
+use crate::rate::Rate;
 use crate::timestamp::Timestamp;
 
 /// The reason why an open execution is waiting.
@@ -32,6 +34,12 @@ pub enum WaitsFor {
     Turn,
     /// A person's approval.
     Approval,
+    /// The rate of a limit to admit another attempt.
+    Rate(ConcurrencyLimit, Rate),
+    /// A free place under the concurrency limit of its key.
+    KeySlot(u32),
+    /// The rate of its key to admit another attempt.
+    KeyRate(Rate),
 }
 
 impl Queue {
@@ -71,14 +79,27 @@ impl Queue {
         if let Some((_, most)) = side.task.filter(|(task, most)| !tenant_queue.task_admits(*task, *most)) {
             return Some(WaitsFor::Task(most));
         }
+        if let Some(obstacle) =
+            Key::of(execution).and_then(|(key, limits)| tenant_queue.key_obstacle(key, limits))
+        {
+            return Some(obstacle);
+        }
         if let Some(until) = tenant_queue.held_until() {
             return Some(WaitsFor::Minute(until));
         }
+        let at_limit = |gate: ConcurrencyLimit| match tenant_queue
+            .limits
+            .get(&gate)
+            .and_then(LimitState::binding_rate)
+        {
+            Some(rate) => WaitsFor::Rate(gate, rate),
+            None => WaitsFor::Gate(gate),
+        };
         if tenant_queue.is_full() {
-            return Some(WaitsFor::Gate(ConcurrencyLimit::Tenant));
+            return Some(at_limit(ConcurrencyLimit::Tenant));
         }
         let blocked = tenant_queue.classes.get(&key).and_then(|class| class.blocked.clone());
         let turn = if is_external { WaitsFor::Worker } else { WaitsFor::Turn };
-        Some(blocked.map_or(turn, WaitsFor::Gate))
+        Some(blocked.map_or(turn, at_limit))
     }
 }

@@ -64,6 +64,7 @@ fn reconcile(events: Vec<Event>) -> Vec<StepHosts> {
         hosts: Some(Vec::new()),
         lent_to: None,
         handled_at: None,
+        timer: None,
     }];
     let mut ledger = HostLedger::of(&fires).expect("a run");
     for (sequence, event) in (2..).zip(events) {

@@ -106,7 +106,7 @@ pub(crate) async fn delete_pool(call: Call, body: Content) -> HandlerResult {
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// Limits concurrent executions for a label, a queue or the whole tenant.
+/// Limits the concurrency or rate of executions for a label, a queue or the whole tenant.
 #[utoipa::path(
     put, path = "/api/limits/{kind}/{name}", tag = "limits",
     params(
@@ -127,8 +127,9 @@ pub(crate) async fn put_limit(call: Call, body: Content) -> HandlerResult {
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let gate = limit_of(&call, caller.tenant())?;
-    let max_concurrent = read::document(node, LimitCapacity::read).map_err(Problem::invalid)?.max_concurrent;
-    let (view, new) = call.service.limit_service().put_gate(&caller, gate, max_concurrent).await?;
+    let LimitCapacity { max_concurrent, rate } =
+        read::document(node, LimitCapacity::read).map_err(Problem::invalid)?;
+    let (view, new) = call.service.limit_service().put_limit(&caller, gate, max_concurrent, rate).await?;
     let location = format!("/api/limits/{}/{}", call.segment("kind"), call.segment("name"));
     Ok(put_response(new, location).json(Limit::of(view, caller.tenant())))
 }

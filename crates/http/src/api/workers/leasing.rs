@@ -8,10 +8,11 @@ use escapement_executor::LeaseToken;
 use escapement_formats::json::Node;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
-use escapement_responses::workers::{LeaseExtension, Leased};
+use escapement_responses::workers::{LeaseExtension, Leased, StoredOutput};
 use escapement_security::TokenError;
 use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
 use escapement_service::workers::leasing::LeasedExecution;
+use escapement_service::workers::output::OutputReport;
 
 use crate::api::executions::{execution_response, live_details};
 use crate::problem::Problem;
@@ -112,6 +113,28 @@ pub(crate) async fn progress(report: Report, body: Content) -> HandlerResult {
         }
     };
     Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+}
+
+/// Appends lines to an attempt's output. Repeated lines are ignored, and nothing is stored after a gap.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/output", operation_id = "append_output", tag = "workers",
+    params(("id" = String, Path, description = "The execution's id")),
+    request_body = OutputReport,
+    responses(
+        (status = 200, description = "The position from which to continue", body = StoredOutput),
+        (status = 404, description = "Execution not found"),
+        (status = 409, description = "The attempt has ended or is held by another worker"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn output(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let id = call.execution()?;
+    let report = OutputReport::parse(node).map_err(Problem::invalid)?;
+    let stored = call.service.worker_service().append_output(&caller, id, report).await?;
+    Ok(HttpResponse::Ok().json(StoredOutput { stored }))
 }
 
 /// Completes an attempt.

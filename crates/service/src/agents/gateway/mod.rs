@@ -12,6 +12,7 @@ mod orders;
 mod sync;
 mod uploads;
 mod waiters;
+mod worker_output;
 
 use std::sync::{Arc, OnceLock};
 

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
-use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_domain::agent::protocol::{
     Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position, SyncRequest,
@@ -160,16 +159,8 @@ impl AgentService<'_> {
         let (key, node) = (attempt.key, dependencies.node);
         let Some(upload) = self.gateway.uploads.open(&self.deps.machine, report.id) else { return Ok(None) };
         let mut upload = upload.lock().await;
-        if upload.output.is_none() && !report.output.is_empty() {
-            let resumed = UploadedOutput::resume(
-                dependencies.output.clone(),
-                key.tenant,
-                key.execution,
-                attempt.number,
-            );
-            let unreadable =
-                |error| ServiceError::internal(format!("cannot read the stored output: {error}"));
-            upload.output = Some(resumed.map_err(unreadable)?);
+        if !report.output.is_empty() {
+            upload.open_output(&dependencies.output, key.tenant, key.execution, attempt.number)?;
         }
         *is_backlogged |= upload.output.as_ref().is_some_and(|output| !output.has_room());
         let bytes_max = self.process_rules.get().artifact_bytes;

@@ -8,10 +8,13 @@ use std::io;
 use std::sync::Arc;
 
 use escapement_actors::machine::{Applied, Machine};
-use escapement_actors::output::UploadedOutput;
+use escapement_actors::output::{CapturedOutput, UploadedOutput};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
 use escapement_domain::agent::protocol::{AttemptId, Chunk, Position, Stream};
+use escapement_domain::identifier::{ExecutionId, TenantId};
 use parking_lot::Mutex;
+
+use crate::ServiceError;
 
 /// The uploads to this node, until their attempts end.
 #[derive(Default)]
@@ -67,6 +70,20 @@ impl Upload {
     pub(super) fn position(&self) -> Position {
         let chunks = self.output.as_ref().map_or(0, UploadedOutput::chunks);
         Position { chunks, artifact_bytes: self.artifacts.bytes }
+    }
+
+    /// Returns the attempt's output, which continues after whatever this node has stored.
+    pub(super) fn open_output(
+        &mut self,
+        store: &Arc<CapturedOutput>,
+        tenant: TenantId,
+        execution: ExecutionId,
+        attempt: u32,
+    ) -> Result<&UploadedOutput, ServiceError> {
+        let resume = || UploadedOutput::resume(store.clone(), tenant, execution, attempt);
+        let unreadable = |error| ServiceError::internal(format!("cannot read the stored output: {error}"));
+        let output = self.output.take().map_or_else(resume, Ok).map_err(unreadable)?;
+        Ok(self.output.insert(output))
     }
 
     /// Appends those of the chunks from position `from` that are new.
@@ -162,7 +179,7 @@ impl ArtifactUpload {
 #[cfg(test)]
 mod tests {
     use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-    use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+    use escapement_domain::identifier::TaskId;
     use futures::FutureExt as _;
     use futures::future::{BoxFuture, pending, ready};
 

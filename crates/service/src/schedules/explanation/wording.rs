@@ -59,9 +59,29 @@ pub(super) fn explain_occurrence(
     execution: Option<&ExecutionRow>,
     now: Timestamp,
 ) -> String {
+    if let Some(timer) = &fire.timer {
+        let execution = execution.map_or_else(String::new, |row| format!("; its {}", execution_outcome(row)));
+        return format!("timer `{}`: {}{execution}", timer.key, timer_outcome(fire, now));
+    }
     match fire.moved_from {
         Some(from) => format!("moved here manually from {from}: {}", outcome(fire, history, execution, now)),
         None => outcome(fire, history, execution, now) + &loan_note(fire),
+    }
+}
+
+/// Neither jitter nor the misfire policy applies to a timer.
+fn timer_outcome(fire: &Fire, now: Timestamp) -> String {
+    let late = rounded(fire.lateness().unwrap_or_default());
+    match (fire.status, &fire.reason) {
+        (FireStatus::Pending, Some(FireReason::Paused)) => {
+            "it is pending, and cannot fire until the task is resumed".into()
+        }
+        (FireStatus::Pending, None) => pending(fire, "", now),
+        (_, Some(FireReason::Paused)) => {
+            format!("it fired {late} after it was due, because the task was paused")
+        }
+        (_, Some(reason)) => reason.explanation(),
+        (_, None) => format!("it fired {late} after it was due"),
     }
 }
 
@@ -173,6 +193,9 @@ pub(super) fn explain_no_occurrence(id: TaskId, at: Timestamp, history: &TaskHis
     }
     if let Some(deleted_at) = history.deleted_at {
         return format!("the task no longer existed: it was deleted at {deleted_at}");
+    }
+    if history.has_only_timers() {
+        return "no timer of the task has exactly this time; `escapement audit fires` lists the timers of a range".into();
     }
     let sentence = describe(&definition.trigger);
     let plan = Schedule::compile(&definition.trigger, id, history.created_at).ok();

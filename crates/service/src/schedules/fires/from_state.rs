@@ -81,7 +81,7 @@ impl ScheduleService<'_> {
         });
         self.await_folded(applied).await?;
         let as_of = self.now();
-        let relevant = models.bearing_on(tenant, after, (range.from, range.to))?;
+        let relevant = self.relevant_records(tenant, after, range)?;
         let cost: u64 = relevant.iter().map(|records| records.end - records.start).sum();
         let is_stream_better = |task: &Task| {
             pruned_through == 0 && task.rules.calendars.is_empty() && task.stream.length < cost / STREAM_COST
@@ -94,7 +94,7 @@ impl ScheduleService<'_> {
         let mut partial = PartialLedger::new(tasks.clone(), range, only);
         partial.assume(&candidates, tenant, &calendars, &loans).await?;
         for records in relevant {
-            self.read_between(tenant, records, &mut partial).await?;
+            self.read_between(tenant, records, |record| partial.take(record)).await?;
         }
         let as_of = as_of.max(partial.ledger.last());
         let (mut fires, whole) = partial.close(as_of)?;
@@ -113,21 +113,33 @@ impl ScheduleService<'_> {
             }
         }
         fires.sort_by_key(|fire| (fire.at, fire.task));
-        Ok(Some(Reconciliation { as_of, fires: fires.into() }))
+        Ok(Some(Reconciliation { as_of, fires }))
     }
 
-    /// Feeds a range of sequence numbers to the ledger in batches, yielding in between.
-    async fn read_between(
+    /// The sequence numbers after `after` whose records may affect a time range.
+    pub(super) fn relevant_records(
+        self,
+        tenant: TenantId,
+        after: u64,
+        range: Range,
+    ) -> Result<Vec<std::ops::Range<u64>>, ServiceError> {
+        let all = self.deps.read_models.bearing_on(tenant, after, (range.from, range.to))?;
+        let later = all.into_iter().map(|records| records.start.max(after + 1)..records.end);
+        Ok(later.filter(|records| !records.is_empty()).collect())
+    }
+
+    /// Reads a range of sequence numbers in batches, yielding in between.
+    pub(super) async fn read_between(
         self,
         tenant: TenantId,
         mut records: std::ops::Range<u64>,
-        partial: &mut PartialLedger,
+        mut take: impl FnMut(&Record) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         while !records.is_empty() {
             let limit = (records.end - records.start).min(PAGE as u64) as usize;
             let query = EventQuery { after: records.start - 1, limit, from: None, to: None };
             let page = self.deps.read_models.events(tenant, &query)?;
-            page.records.iter().try_for_each(|record| partial.take(record))?;
+            page.records.iter().try_for_each(&mut take)?;
             records.start = page.next.map_or(records.end, |last| last + 1);
             tokio::task::yield_now().await;
         }

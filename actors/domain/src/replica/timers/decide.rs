@@ -1,0 +1,165 @@
+//! Decisions about timers: setting, cancelling and firing them.
+
+use std::sync::Arc;
+
+use crate::codec::Since;
+use crate::event::{Event, SkipReason};
+use crate::execution::binding::Binding;
+use crate::identifier::TaskId;
+use crate::limits::FIRES_PER_COMMAND_MAX;
+use crate::planted::{self, Bug};
+use crate::record::Record;
+use crate::replica::Replica;
+use crate::replica::apply::{ApplyContext, check_limit};
+use crate::response::{Accepted, Rejection};
+use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+use crate::timer::{
+    DueTime, KEY_BYTES_MAX, NewTimer, PENDING_MAX, SETS_PER_COMMAND_MAX, Timer, TimerEvent, TimerId,
+    TimerOrigin, TimerRejection, TimerRequest, TimerResponse,
+};
+use crate::timestamp::{Stamp, Timestamp};
+
+/// Bytes of records after which a command fires no more timers.
+const FIRED_BYTES_MAX: usize = 1024 * 1024;
+
+impl Replica {
+    /// Skips some of the timers that were due before a restore, as the entry at `index`: the original cluster may have
+    /// fired or cancelled them. Returns the records; there are none when it is done.
+    pub fn skip_overdue_timers(&mut self, index: u64, stamp: Stamp) -> Vec<Record> {
+        let mut records = Vec::new();
+        let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
+        for _ in 0..FIRES_PER_COMMAND_MAX {
+            let first = step.replica.unblocked_timers(None).next().filter(|(at, _)| *at < step.at);
+            let Some((_, task)) = first else { break };
+            let Some(event) = step.replica.settle_first_timer(task, Some(SkipReason::Missed)) else { break };
+            step.record(task.tenant, event);
+        }
+        records
+    }
+
+    /// The fire of a task's first timer, or its skip.
+    fn settle_first_timer(&self, task: &Task, skip: Option<SkipReason>) -> Option<Event> {
+        let timer = self.pending_timers(task.tenant, task.id)?.first()?;
+        let binding = Some(Arc::new(Binding {
+            parameters: timer.parameters().map(|text| Sealed::in_clear(text.into())),
+            timer: Some(TimerOrigin { key: timer.key().into(), set_by: timer.set_by().into() }),
+            ..Binding::default()
+        }));
+        let Task { slot, id: task, version: task_version, next, .. } = *task;
+        let id = timer.id();
+        let (execution, occurrence, scheduled_at) = (id.execution(task), id.occurrence(), id.at);
+        Some(match skip {
+            None => Event::TaskScheduled {
+                slot,
+                task,
+                execution,
+                occurrence,
+                scheduled_at,
+                task_version,
+                next,
+                held: false,
+                binding,
+            },
+            Some(reason) => Event::TaskSkipped {
+                slot,
+                task,
+                execution,
+                occurrence,
+                scheduled_at,
+                task_version,
+                next,
+                reason,
+                binding,
+            },
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(in crate::replica) fn timer(&mut self, request: &TimerRequest) -> Result<Accepted, Rejection> {
+        match request {
+            TimerRequest::Set { task, timers } => self.set_timers(*task, timers),
+            TimerRequest::Cancel { task, key } => self.cancel_timer(*task, key),
+            TimerRequest::Fire { until } => Ok(self.fire_timers(self.at.min(*until))),
+        }
+    }
+
+    /// Rejects an update that would leave pending timers without their trigger.
+    pub(in crate::replica) fn check_timers_kept(&self, task: TaskId, rules: &Rules) -> Result<(), Rejection> {
+        match self.replica.pending_timers(self.tenant, task) {
+            Some(pending) if !rules.has_timers => {
+                Err(Rejection::Timer(TimerRejection::Pending { count: pending.count() as u64 }, Since))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn pending_timer(&self, task: TaskId, key: &str) -> Option<&Timer> {
+        self.replica.pending_timers(self.tenant, task)?.get(key)
+    }
+
+    fn last_sequence(&self) -> u64 {
+        self.replica.tenants.get(self.tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence)
+    }
+
+    fn set_timers(&mut self, task: TaskId, timers: &[NewTimer]) -> Result<Accepted, Rejection> {
+        if !self.own_task(task)?.rules.has_timers {
+            return Err(Rejection::Timer(TimerRejection::WrongTrigger, Since));
+        }
+        self.require_enabled_owner(task)?;
+        check_limit("timers in one command", timers.len(), SETS_PER_COMMAND_MAX)?;
+        check_limit("pending timers", self.replica.timers.count + timers.len(), PENDING_MAX)?;
+        check_limit("bytes in a subject", self.owner().len(), u16::MAX.into())?;
+        timers
+            .iter()
+            .try_for_each(|new| check_limit("bytes in a timer's key", new.key.len(), KEY_BYTES_MAX))?;
+        let mut response = TimerResponse::default();
+        for NewTimer { key, due, max_delay, parameters } in timers.iter().cloned() {
+            let pending = self.pending_timer(task, &key);
+            let (replaces, first_set_at) =
+                (pending.map(Timer::id), pending.map_or(self.at, Timer::first_set_at));
+            let wanted = match due {
+                DueTime::At(at) => at.max(self.at),
+                DueTime::In(delay) => self.at.plus(delay),
+            };
+            let max_delay = max_delay.filter(|_| !planted::has(Bug::EndlessDebounce));
+            let at = max_delay.map_or(wanted, |delay| wanted.min(first_set_at.plus(delay)));
+            self.record(
+                self.tenant,
+                Event::Timer(TimerEvent::Set { task, key, at, parameters, replaces }, Since),
+            );
+            response.replaced += u32::from(replaces.is_some());
+            response.last = Some((TimerId { sequence: self.last_sequence(), at }, first_set_at));
+        }
+        Ok(Accepted::Timers(response, Since))
+    }
+
+    fn cancel_timer(&mut self, task: TaskId, key: &Arc<str>) -> Result<Accepted, Rejection> {
+        self.own_task(task)?;
+        let Some(timer) = self.pending_timer(task, key).map(Timer::id) else {
+            return Err(Rejection::Timer(TimerRejection::NotPending { as_of: self.last_sequence() }, Since));
+        };
+        self.record(
+            self.tenant,
+            Event::Timer(TimerEvent::Cancelled { task, key: key.clone(), timer }, Since),
+        );
+        Ok(Accepted::Done)
+    }
+
+    fn fire_timers(&mut self, until: Timestamp) -> Accepted {
+        let (mut fired, mut bytes, mut position) = (0, 0, None);
+        while (fired as usize) < FIRES_PER_COMMAND_MAX && bytes < FIRED_BYTES_MAX {
+            // A fire unblocks no task, so the blocked ones are passed only once.
+            let first = self.replica.unblocked_timers(position).next().filter(|(at, _)| *at <= until);
+            let Some((at, task)) = first else { break };
+            let Some(event) = self.replica.settle_first_timer(task, None) else { break };
+            position = Some((at, (task.tenant, task.id)));
+            self.record(task.tenant, event);
+            fired += 1;
+            bytes += self.recorded().last().map_or(0, |record| record.body.len());
+        }
+        Accepted::Settled { fired, passed_over: 0, ignored: 0 }
+    }
+}

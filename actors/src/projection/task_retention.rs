@@ -1,0 +1,72 @@
+//! Prunes the executions of a task that has its own `keep_executions`.
+
+use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::timestamp::Timestamp;
+
+use super::executions::{load, remove_row};
+use super::handle::Projections;
+use crate::persistence::failure::Failure;
+use crate::persistence::keys;
+use crate::ports::Tree;
+
+/// Executions that are removed without yielding.
+const PRUNE_BATCH: usize = 256;
+
+impl Projections {
+    /// Removes a task's executions that ended before `cutoff`, with their steps, and returns their number.
+    ///
+    /// # Errors
+    /// [`Failure`] if the storage fails or a row cannot be read.
+    pub async fn prune_task(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+        cutoff: Timestamp,
+    ) -> Result<usize, Failure> {
+        let mut removed = 0;
+        for status in Status::ALL.into_iter().filter(|status| status.is_final()) {
+            let mut from = keys::task_status(tenant, task, status);
+            let to = keys::with_execution(from.clone(), keys::first_at(cutoff));
+            loop {
+                let pairs = self.core().storage.scan(Tree::TaskExecutions, &from, &to, PRUNE_BATCH, false)?;
+                let Some((last, _)) = pairs.last() else { break };
+                from = [last, &[0][..]].concat();
+                removed += self.remove_ended(tenant, ids_in(&pairs), cutoff)?;
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(removed)
+    }
+
+    fn remove_ended(
+        &self,
+        tenant: TenantId,
+        ids: impl Iterator<Item = ExecutionId>,
+        cutoff: Timestamp,
+    ) -> Result<usize, Failure> {
+        // Hold the lock, so that none of these is reopened while it is removed.
+        let (memory, storage) = (self.core().models.read(), &*self.core().storage);
+        let (mut batch, mut removed) = (Vec::new(), 0);
+        for id in ids.filter(|id| memory.executions.get(tenant, *id).is_none()) {
+            let row = load(storage, (tenant, id))?.filter(|row| row.status.is_final());
+            let Some(row) = row.filter(|row| row.finished_at.is_some_and(|at| at < cutoff)) else { continue };
+            if row.workflow.is_some() {
+                let run = keys::run(tenant, id);
+                let members =
+                    storage.scan(Tree::RunExecutions, &run, &keys::end_of(run.clone()), usize::MAX, false)?;
+                for step in ids_in(&members).filter(|id| id.is_step()) {
+                    load(storage, (tenant, step))?.iter().for_each(|step| remove_row(step, &mut batch));
+                }
+            }
+            remove_row(&row, &mut batch);
+            removed += 1;
+        }
+        storage.write(batch)?;
+        Ok(removed)
+    }
+}
+
+fn ids_in(pairs: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = ExecutionId> {
+    pairs.iter().filter_map(|(key, _)| keys::last_execution(key))
+}

@@ -1,0 +1,42 @@
+//! Stores the output of external workers in the same uploads and batches as that of agents.
+//!
+//! Invariant: lines are acknowledged only once the log names this node as the one that stores them.
+
+use escapement_domain::agent::AttemptUpdate;
+use escapement_domain::agent::protocol::Chunk;
+use escapement_domain::response::Rejection;
+
+use super::batches::BatchPart;
+use crate::ServiceError;
+use crate::agents::AgentService;
+use crate::read_models::{AttemptRow, ExecutionRow};
+
+impl AgentService<'_> {
+    /// Appends those of the chunks from position `from` that are new, and returns how many this node has.
+    pub(crate) async fn store_worker_output(
+        self,
+        row: &ExecutionRow,
+        attempt: &AttemptRow,
+        from: u64,
+        chunks: Vec<Chunk>,
+    ) -> Result<u64, ServiceError> {
+        let dependencies = self.gateway.dependencies()?;
+        let (execution, token) = (row.id, attempt.token);
+        let upload = self.gateway.uploads.open(&self.deps.machine, (execution, token));
+        let upload = upload.ok_or(Rejection::StaleLease)?;
+        let mut upload = upload.lock().await;
+        if !upload.open_output(&dependencies.output, row.tenant, execution, attempt.number)?.has_room() {
+            return Err(ServiceError::Busy);
+        }
+        // After a gap, the previous node still has more of the output.
+        let is_accepted = !chunks.is_empty() && from <= upload.position().chunks;
+        upload.append_output(from, chunks);
+        let stored_on = Some(dependencies.node);
+        if is_accepted && attempt.worker.storing_node() != stored_on {
+            let agent = (row.tenant, attempt.worker.to_string().into());
+            let updates = vec![AttemptUpdate { agent, execution, token, stored_on, end: None }];
+            self.gateway.batcher.submit(BatchPart { updates, ..BatchPart::default() }).await?;
+        }
+        Ok(upload.position().chunks)
+    }
+}

@@ -1,0 +1,79 @@
+//! Reconciles timers on a running node, from the parts of the event log that its index names.
+//!
+//! The replicated state's pending timers are not consulted, so the result is the same as on data at rest.
+
+use std::collections::BTreeMap;
+
+use escapement_actors::projection::{PruneGuard, read_base};
+use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::timer::FORMAT;
+use parking_lot::Mutex;
+
+use super::refused;
+use crate::error::ServiceError;
+use crate::schedules::ScheduleService;
+
+/// Maximum timers per range, and in all cached ranges together. Each takes about 160 bytes.
+pub(super) const TIMERS_MAX: usize = 2_000_000;
+
+/// For each tenant, its last sequence in a compaction snapshot in which it has no task with timers. A
+/// snapshot holds the whole state, so such a tenant should not decode it for every query.
+pub(super) type BasesWithoutTimers = Mutex<BTreeMap<TenantId, u64>>;
+
+impl ScheduleService<'_> {
+    /// Reconciles the timers of a tenant or one task that are due in a range.
+    pub(in crate::schedules) async fn reconcile_timers(
+        self,
+        tenant: TenantId,
+        only: Option<TaskId>,
+        range: Range,
+    ) -> Result<ReconciledTimers, ServiceError> {
+        let head = self.deps.machine.read(|replica| {
+            let only = only.and_then(|task| replica.task(tenant, task));
+            let never_had_any = only.is_some_and(|task| task.version == 1 && !task.rules.has_timers);
+            let head = replica.tenants().get(tenant.0 as usize)?.head.sequence;
+            (replica.format() >= FORMAT && !never_had_any).then_some(head)
+        });
+        let Some(head) = head else { return Ok(ReconciledTimers::default()) };
+        let models = &self.deps.read_models;
+        // Prevents pruning while the records are read.
+        let hold = models.hold();
+        let mut ledger = TimerLedger::new(range, only, TIMERS_MAX);
+        let after = self.seed_timers(&mut ledger, tenant, &hold)?;
+        let as_of = self.now();
+        // Up to the given sequence, the index names only the records of timers.
+        if !ledger.is_empty() || !models.bearing_on(tenant, head, (range.from, range.to))?.is_empty() {
+            for records in self.relevant_records(tenant, after, range)? {
+                self.read_between(tenant, records, |record| ledger.take(record).map_err(refused)).await?;
+            }
+        }
+        Ok(ledger.close(as_of))
+    }
+
+    /// Seeds a ledger from the compaction snapshot, if any. Returns the sequence after which its records follow.
+    fn seed_timers(
+        self,
+        ledger: &mut TimerLedger,
+        tenant: TenantId,
+        hold: &PruneGuard,
+    ) -> Result<u64, ServiceError> {
+        let pruned_through = self.deps.read_models.begin(tenant).sequence;
+        let Some(base) = hold.base().filter(|_| pruned_through > 0) else { return Ok(0) };
+        let known = &self.reconciliations.bases_without_timers;
+        if let Some(&sequence) = known.lock().get(&tenant)
+            && sequence >= pruned_through
+        {
+            return Ok(sequence);
+        }
+        let read = read_base(&mut base.contents());
+        let (heading, state) = read.map_err(|failure| ServiceError::internal(failure.to_string()))?;
+        let sequence = heading.chain(tenant).1.sequence;
+        if state.tasks_of(tenant, None).any(|task| task.rules.has_timers) {
+            ledger.begin(tenant, &state).map_err(refused)?;
+        } else {
+            known.lock().insert(tenant, sequence);
+        }
+        Ok(sequence)
+    }
+}

@@ -1,0 +1,221 @@
+//! Sets, cancels and reads timers.
+//!
+//! These commands bypass the task's actor, which would run them one at a time.
+
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_domain::codec::Since;
+use escapement_domain::command::{Idempotency, Request};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::limits::COMMAND_BYTES_MAX;
+use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timer::{
+    FORMAT, NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
+    TimerResponse,
+};
+use escapement_formats::json::{Node, ValidationError};
+use escapement_security::Permission;
+
+use super::TimerService;
+use super::input::{self, Declared};
+use crate::caller::{Caller, Consistency};
+use crate::error::ServiceError;
+
+/// Bytes of keys and values in one command. The rest is for the client and the timers' other fields.
+const PART_BYTES_MAX: usize = COMMAND_BYTES_MAX / 2;
+
+/// The result of a bulk request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimerCounts {
+    /// Timers whose key was not pending.
+    pub created: usize,
+    /// Timers that replaced a pending one.
+    pub replaced: usize,
+}
+
+fn rejected(rejection: TimerRejection) -> ServiceError {
+    Rejection::Timer(rejection, Since).into()
+}
+
+fn invalid(faults: Vec<ValidationError>) -> ServiceError {
+    ServiceError::Invalid { faults }
+}
+
+impl TimerService<'_> {
+    /// Sets a timer. Returns whether its key was not pending, and the timer.
+    ///
+    /// # Errors
+    /// [`ServiceError`]: denied, no such task, another trigger, invalid, or no response.
+    pub async fn set_timer(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        key: &str,
+        body: Node<'_>,
+    ) -> Result<(bool, Timer), ServiceError> {
+        let read = |declared: Declared| input::timer(key, body, &declared).map_err(invalid);
+        let new = match self.declared(caller, task).await.and_then(read) {
+            // This node may not have applied the task's last change yet.
+            Err(ServiceError::Invalid { .. } | ServiceError::Rejected(_)) => {
+                self.barrier().await?;
+                self.declared(caller, task).await.and_then(read)?
+            }
+            new => new?,
+        };
+        let parameters = new.parameters.clone();
+        let response = self.submit(caller, task, vec![new]).await?;
+        let timer = response.last.and_then(|(id, first_set_at)| {
+            Timer::new(
+                id,
+                first_set_at,
+                key,
+                &caller.principal.subject,
+                parameters.as_ref().and_then(Sealed::text),
+            )
+        });
+        Ok((
+            response.replaced == 0,
+            timer.ok_or_else(|| ServiceError::internal("the response has no timer"))?,
+        ))
+    }
+
+    /// Sets many timers. None is set if one is invalid. After another error some may be set, and a repeat with the
+    /// same idempotency key sets the others.
+    ///
+    /// # Errors
+    /// As [`TimerService::set_timer`].
+    pub async fn set_timers(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        body: Node<'_>,
+    ) -> Result<TimerCounts, ServiceError> {
+        self.barrier().await?;
+        let timers = input::bulk(body, &self.declared(caller, task).await?).await.map_err(invalid)?;
+        let (total, mut replaced) = (timers.len(), 0);
+        let mut of_part = caller.clone();
+        for (number, part) in parts(timers).into_iter().enumerate() {
+            if let Some(Idempotency { key, digest }) = caller.idempotency.as_ref().filter(|_| number > 0) {
+                // No client can send such a key.
+                of_part.idempotency =
+                    Some(Idempotency { key: format!("{key}\n{number}").into(), digest: *digest });
+            }
+            replaced += self.submit(&of_part, task, part).await?.replaced as usize;
+        }
+        Ok(TimerCounts { created: total - replaced, replaced })
+    }
+
+    /// Cancels a pending timer, which then never runs.
+    ///
+    /// # Errors
+    /// [`TimerRejection::Fired`] or [`TimerRejection::NotPending`] if no timer with the key is pending; otherwise
+    /// denied, no such task, or no response.
+    pub async fn cancel_timer(self, caller: &Caller, task: TaskId, key: &str) -> Result<(), ServiceError> {
+        let found = self.task_service().require_task(caller, task).await?;
+        caller.may_operate(&found.owner)?;
+        input::check_key(key)
+            .map_err(|detail| invalid(vec![ValidationError { pointer: "/key".into(), detail }]))?;
+        self.require_format(FORMAT, "timers").await?;
+        let request = Request::Timer(TimerRequest::Cancel { task, key: key.into() }, Since);
+        match self.execute(caller, Intent::Shared(request)).await {
+            Err(ServiceError::Rejected(Rejection::Timer(
+                unknown @ TimerRejection::NotPending { as_of },
+                _,
+            ))) => {
+                self.await_history(Consistency::Linearizable).await?;
+                let fired = self.deps.read_models.fired_timer(found.tenant, task, key, as_of)?;
+                Err(rejected(fired.map_or(unknown, |execution| TimerRejection::Fired { execution })))
+            }
+            outcome => outcome.map(drop),
+        }
+    }
+
+    /// The pending timer with a key, if any.
+    ///
+    /// # Errors
+    /// [`ServiceError`]: denied, no such task, or no leader.
+    pub async fn timer(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        key: &str,
+    ) -> Result<Option<Timer>, ServiceError> {
+        self.read(caller, task, |pending| pending.get(key).cloned()).await
+    }
+
+    /// Up to `limit` pending timers in the order in which they fire, after one that need not be pending.
+    ///
+    /// # Errors
+    /// As [`TimerService::timer`].
+    pub async fn timers(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        after: Option<TimerId>,
+        limit: usize,
+    ) -> Result<Vec<Timer>, ServiceError> {
+        self.read(caller, task, |pending| pending.after(after).take(limit).cloned().collect()).await
+    }
+
+    async fn read<T: Default>(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        read: impl FnOnce(&Arc<PendingTimers>) -> T,
+    ) -> Result<T, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let tenant = self.task_service().require_task(caller, task).await?.tenant;
+        Ok(self
+            .deps
+            .machine
+            .read(|replica| replica.pending_timers(tenant, task).map(read))
+            .unwrap_or_default())
+    }
+
+    /// The parameters of a task whose timers the caller may set.
+    async fn declared(self, caller: &Caller, task: TaskId) -> Result<Declared, ServiceError> {
+        let task = self.task_service().require_task(caller, task).await?;
+        caller.may_operate(&task.owner)?;
+        if !task.rules.has_timers {
+            return Err(rejected(TimerRejection::WrongTrigger));
+        }
+        Ok(if task.rules.has_parameters {
+            task.definition.open_definition()?.parameters
+        } else {
+            Declared::new()
+        })
+    }
+
+    async fn submit(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        timers: Vec<NewTimer>,
+    ) -> Result<TimerResponse, ServiceError> {
+        let request = Request::Timer(TimerRequest::Set { task, timers }, Since);
+        match self.execute(caller, Intent::Shared(request)).await?.accepted {
+            Accepted::Timers(response, _) => Ok(response),
+            _ => Err(ServiceError::internal("unexpected response to a timer command")),
+        }
+    }
+}
+
+/// Splits timers into commands. The same request is always split in the same way.
+fn parts(timers: Vec<NewTimer>) -> Vec<Vec<NewTimer>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<NewTimer>>::new(), 0);
+    for timer in timers {
+        let size = timer.key.len() + timer.parameters.as_ref().and_then(Sealed::text).map_or(0, str::len);
+        bytes += size;
+        match parts.last_mut() {
+            Some(part) if part.len() < SETS_PER_COMMAND_MAX && bytes <= PART_BYTES_MAX => part.push(timer),
+            _ => {
+                parts.push(vec![timer]);
+                bytes = size;
+            }
+        }
+    }
+    parts
+}
