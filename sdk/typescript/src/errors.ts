@@ -1,0 +1,62 @@
+// The errors that callers and jobs can tell apart.
+import type { Schemas } from "./client.js";
+
+/** The cluster, or a proxy in front of it, rejected a request. */
+export class ApiError extends Error {
+  override name = "ApiError";
+  /** The error code, such as `not_found`. A proxy's response has none. */
+  readonly code: string | undefined;
+
+  constructor(
+    readonly status: number,
+    readonly problem: Partial<Schemas["Problem"]>,
+  ) {
+    const fields = (problem.errors ?? []).map(({ pointer, detail }) => `\n  ${pointer}: ${detail}`);
+    super(`${status} ${problem.code ?? "error"}: ${problem.detail ?? "no details"}${fields.join("")}`);
+    this.code = problem.code;
+  }
+}
+
+/** No node responded. A write may still have taken effect: repeat it only with the same idempotency key. */
+export class ConnectionError extends Error {
+  override name = "ConnectionError";
+}
+
+/** `sync()` would destroy something, and changed nothing. */
+export class SyncError extends Error {
+  override name = "SyncError";
+}
+
+/** A token or a signature is not valid. Reject the request. */
+export class VerificationError extends Error {
+  override name = "VerificationError";
+}
+
+/** Why a job must stop. */
+export type StopReason = "cancelled" | "timeout" | "lease_lost" | "shutdown";
+
+/** The reason of `ctx.signal`, and the error that `ctx.throwIfStopped()` throws. */
+export class JobStopped extends Error {
+  override name = "JobStopped";
+
+  constructor(readonly reason: StopReason) {
+    super(`the job was stopped: ${reason}`);
+  }
+}
+
+/**
+ * Fails an attempt with details for the task's retry policy.
+ *
+ * @example throw new JobFailure("rate limited", { retry_after: "5m", failure: { class: "http_status", code: 429 } });
+ */
+export class JobFailure extends Error {
+  override name = "JobFailure";
+
+  constructor(
+    message: string,
+    readonly details: Pick<Schemas["CompletionReport"], "failure" | "retry_after" | "failed_items" | "result"> = {},
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}

@@ -1,0 +1,15330 @@
+// Generated from the OpenAPI document by `sdk/typescript/generate BINARY`. Do not edit.
+export interface paths {
+    "/": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The dashboard: the overview for a signed-in user, otherwise the sign-in page. */
+        get: operations["get_sign_in_page"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/.well-known/jwks.json": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the public key with which the cluster signs event log checkpoints and tokens for task targets. */
+        get: operations["get_key_set"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent-tokens": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the join tokens that are still valid.
+         * @description Requires `agents.manage` (granted by the role `admin`).
+         */
+        get: operations["list_join_tokens"];
+        put?: never;
+        /**
+         * Creates a join token, which fixes the tenant and the labels of new agents. The token is returned only once.
+         * @description Requires `agents.manage` (granted by the role `admin`).
+         */
+        post: operations["create_join_token"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent-tokens/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Revokes a join token. Agents that have joined with it stay.
+         * @description Requires `agents.manage` (granted by the role `admin`).
+         */
+        delete: operations["revoke_join_token"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent/inputs/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the artifacts of earlier steps that an attempt takes as inputs. It requires the key of the agent that holds
+         *     the attempt.
+         */
+        get: operations["list_agent_inputs"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent/inputs/{id}/{number}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Downloads an input of an attempt. It requires the key of the agent that holds the attempt. If the content does not
+         *     match the digest in the log, the response is aborted before its last bytes.
+         */
+        get: operations["download_agent_input"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent/join": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Registers an agent. The join token in the body is the credential. Repeating the request changes nothing. */
+        post: operations["join_agent"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agent/sync": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sends an agent's heartbeat, output and results, and waits up to 20 seconds for attempts. It requires an agent
+         *     key. Both bodies are in Escapement's internal encoding.
+         */
+        post: operations["sync_agent"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agents": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists agents, and the nodes that are hosts, by name.
+         * @description Requires `agents.read` (granted by the role `viewer`).
+         */
+        get: operations["list_agents"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agents/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns an agent, or a node that is a host.
+         * @description Requires `agents.read` (granted by the role `viewer`).
+         */
+        get: operations["get_agent"];
+        put?: never;
+        post?: never;
+        /**
+         * Revokes an agent's key. Its name is free again once it holds no attempt.
+         * @description Requires `agents.manage` (granted by the role `admin`).
+         */
+        delete: operations["revoke_agent"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agents/{name}/drain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Drains an agent: it finishes its current attempts and takes no new ones.
+         * @description Requires `agents.drain` (granted by the role `operator`).
+         */
+        post: operations["drain_agent"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agents/{name}/labels": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Replaces an agent's labels. They decide which tasks, and so which secrets, it receives.
+         * @description Requires `agents.manage` (granted by the role `admin`).
+         */
+        put: operations["label_agent"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/agents/{name}/undrain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lets a drained agent take attempts again.
+         * @description Requires `agents.drain` (granted by the role `operator`).
+         */
+        post: operations["undrain_agent"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/alerts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists alert rules by name, each with its active alerts.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_alerts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/alerts/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns an alert rule.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_alert"];
+        /**
+         * Creates or replaces an alert rule.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        put: operations["put_alert"];
+        post?: never;
+        /**
+         * Deletes an alert rule.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_alert"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/alerts/{name}/test": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Tests an alert rule against past data: the rule in the body, or the stored rule with this name. No
+         *     notification is sent.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        post: operations["test_alert"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/api-keys": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists API keys by name, with the time of their last use.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        get: operations["list_api_keys"];
+        put?: never;
+        /**
+         * Creates an API key, to be sent as `Authorization: Bearer esc_…`. The key is returned only once.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["create_api_key"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/api-keys/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Revokes an API key.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        delete: operations["revoke_api_key"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/approvals": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the approvals that wait for a decision, oldest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_approvals"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/approvals/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns an approval that waits for a decision. After the decision, the `result` of its execution describes it.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_approval"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/base": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns one piece of the compaction snapshot: the state that the pruned events produced. A replay starts
+         *     from it.
+         * @description Request the pieces in order; an empty response marks the end. The first response is empty if no event was
+         *     pruned.
+         *
+         *     Requires `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["read_audit_base"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/blocks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns event blocks as stored, with the hash of each event, so that the client can verify every hash
+         *     against the bytes it covers.
+         * @description The response is a series of blocks. Each has the sequence number it is stored under (8 bytes, big endian),
+         *     its length (4 bytes, big endian) and its bytes. Continue from the last sequence number plus one; an empty
+         *     response marks the end.
+         *
+         *     Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["read_audit_blocks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/chains": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the heads of the hash chains.
+         * @description Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["list_audit_chains"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/checkpoint": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the heads of the hash chains, signed by the cluster. An auditor who stores this checkpoint
+         *     elsewhere can later detect changes to earlier events.
+         * @description Reads every event, at a few hundred thousand per second.
+         *
+         *     Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["make_audit_checkpoint"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/events": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a tenant's events, oldest first.
+         * @description Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["list_audit_events"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/audit/fires": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Reconciles fires: returns the outcome of every occurrence in a time range, according to the definitions in
+         *     effect at the time.
+         * @description The result is computed from the event log. For a whole tenant, the log is read from `from` on, and the
+         *     definitions of tasks unchanged since then come from the state, which `audit replay` verifies against the
+         *     log. With `task`, all of that task's events are read. A range may hold up to 100,000 occurrences.
+         *
+         *     Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["audit_fires"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/breakers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the circuit breakers of targets that have failed or were set manually.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_breakers"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/breakers/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a target's circuit breaker. An unknown target is reported as closed.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_breaker"];
+        /**
+         * Opens or closes a circuit breaker manually. A manually opened breaker stays open until it is closed
+         *     manually.
+         * @description Requires `queues.manage` (granted by the role `operator`).
+         */
+        put: operations["put_breaker"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/calendars": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists calendars by name.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_calendars"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/calendars/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a calendar.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_calendar"];
+        /**
+         * Creates or replaces a calendar. Tasks that reference it are rescheduled immediately.
+         * @description Requires `calendars.manage` (granted by the role `admin`).
+         */
+        put: operations["put_calendar"];
+        post?: never;
+        /**
+         * Deletes a calendar that no task references.
+         * @description Requires `calendars.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_calendar"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/backup": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Creates a backup: the replicated state at one log index, and all events that led to it.
+         * @description The response is streamed at the client's pace. It is complete only if the stream ends normally;
+         *     `escapement backup create` checks that and writes it to a file.
+         *
+         *     Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["create_backup"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/configuration/reload": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reloads the configuration of the node that receives the request, and applies the settings that can change
+         *     at runtime. An invalid file changes nothing.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["reload_configuration"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/leader": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Transfers leadership to another node.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["transfer_leadership"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/master-key/rotate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Re-encrypts the secrets and notification channels of all tenants with the current master key. It is safe
+         *     to repeat.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["rotate_master_key"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Adds a node as a learner, which receives the log but does not vote. Promote it once it has caught up.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["add_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Removes a node permanently. Its ID is never reused.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        delete: operations["remove_node"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes/{id}/drain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Drains a node: it finishes its current work and accepts no more. The node stays drained across leader
+         *     changes and restarts until it is undrained. Draining is idempotent, and a leader remains the leader.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["drain_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes/{id}/promote": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Promotes a learner to a voter.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["promote_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/nodes/{id}/undrain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lets a drained node accept work again.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["undrain_node"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/cluster/status": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the cluster's members and its leader.
+         * @description Requires `tasks.read` (granted by the role `viewer`) or `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["get_cluster_status"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/dead-letters": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists permanently failed executions (`failed`, `timed_out` or `lost`) with their reasons, newest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_dead_letters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/dead-letters/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Retries the dead letters that match the filter, up to the limit, and returns which ones were retried.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["retry_dead_letters"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/disabled-users": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists disabled users by `sub`. Revoked API keys are included as `key:NAME`.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        get: operations["list_disabled_users"];
+        put?: never;
+        /**
+         * Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
+         *     own are skipped.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["disable_user"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/disabled-users/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Re-enables a user.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        delete: operations["enable_user"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/events": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Publishes an event, which triggers the tasks that listen for it. The event is in the log before the
+         *     response is sent. If very many tasks listen, some are matched after that.
+         * @description Requires `events.publish` (granted by the role `operator`).
+         */
+        post: operations["publish_event"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/events/stream": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Streams the tenant's events as server-sent events. The event name is the type, the data is the event, and
+         *     the id is its `seq`, which can be sent as `Last-Event-ID` to resume. Admins receive all events; others
+         *     receive task events.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["stream_events"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists executions, newest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_executions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/status": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Counts executions.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["count_executions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns an execution.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_execution"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /**
+         * Changes the priority of a queued execution.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        patch: operations["change_execution"];
+        trace?: never;
+    };
+    "/api/executions/{id}/approve": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Grants an approval, so that its run continues. The caller also needs the step's `role` or, if it has none, the
+         *     right to operate the task. Repeating one's own decision returns it again.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        post: operations["approve_execution"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/artifacts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the artifacts of an execution's attempts. For a workflow's execution, lists those of its steps.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_artifacts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/artifacts/content": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Downloads an artifact, from whichever node has it. The content is verified against the digest in the log
+         *     while it is sent: if it does not match, the response is aborted before its last bytes.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["download_artifact"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/cancel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Cancels an execution.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["cancel_execution"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/complete": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Completes an attempt.
+         * @description Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["complete_attempt"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/heartbeat": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sends a heartbeat: extends the attempt's lease and returns whether the attempt should stop.
+         * @description Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["extend_lease"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/logs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the output of an execution's attempts. With `follow`, the response is a stream of server-sent
+         *     events: a `line` event per line, whose id can be sent as `Last-Event-ID` to resume, and an `end` event
+         *     with the `status` when the execution ends.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_execution_logs"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/output": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Appends lines to an attempt's output. Repeated lines are ignored, and nothing is stored after a gap.
+         * @description Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["append_output"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/progress": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reports an attempt's progress.
+         * @description Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["report_progress"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/reject": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Rejects an approval, which fails its run. The caller also needs the step's `role` or, if it has none, the right
+         *     to operate the task. Repeating one's own decision returns it again.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        post: operations["reject_execution"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Retries an execution that has ended.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["retry_execution"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/tests": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the test cases of an execution, merged across its attempts. For a workflow run, these are the cases
+         *     of all steps and matrix items.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_execution_tests"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/hooks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists hooks by name.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_hooks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/hooks/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a hook, without its secret.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_hook"];
+        /**
+         * Creates or replaces a hook: a URL at which another system publishes events with its webhooks. A replaced
+         *     hook keeps its URL.
+         * @description Requires `hooks.manage` (granted by the role `admin`).
+         */
+        put: operations["put_hook"];
+        post?: never;
+        /**
+         * Deletes a hook. Its URL stops working.
+         * @description Requires `hooks.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_hook"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/hooks/{name}/rotate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Gives a hook a new URL, and revokes the old one.
+         * @description Requires `hooks.manage` (granted by the role `admin`).
+         */
+        post: operations["rotate_hook_url"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/legal-holds": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists legal holds by name.
+         * @description Requires `audit.read` (granted by the role `admin`).
+         */
+        get: operations["list_legal_holds"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/legal-holds/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Places a legal hold on the history of the tenant or of one task. Retention prunes none of it while the
+         *     hold exists.
+         * @description Requires `legal-holds.manage` (granted by the role `admin`).
+         */
+        put: operations["place_legal_hold"];
+        post?: never;
+        /**
+         * Releases a legal hold, so that retention applies again.
+         * @description Requires `legal-holds.manage` (granted by the role `admin`).
+         */
+        delete: operations["release_legal_hold"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/limits": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists limits by kind and name.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_limits"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/limits/{kind}/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a limit, with its running and waiting executions.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_limit"];
+        /**
+         * Limits the concurrency or rate of executions for a label, a queue or the whole tenant.
+         * @description Requires `limits.manage` (granted by the role `admin`).
+         */
+        put: operations["put_limit"];
+        post?: never;
+        /**
+         * Deletes a limit.
+         * @description Requires `limits.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_limit"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/monitors": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists monitors, oldest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_monitors"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/monitors/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the state of a monitor.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_monitor"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists notifications by name, each with its open incidents and its destinations.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_notifications"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a notification.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_notification"];
+        /**
+         * Creates or replaces a notification. It applies to events from now on.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        put: operations["put_notification"];
+        post?: never;
+        /**
+         * Deletes a notification.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_notification"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/incidents/{number}/acknowledge": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Acknowledges an incident of any kind. Its reminders and escalations stop until the given time, or until it
+         *     is resolved.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["acknowledge_incident"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/problems/{id}/acknowledge": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Acknowledges a failing task. No more messages are sent about it until the given time, or until it
+         *     recovers.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["acknowledge_problem"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/replay": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resends the messages after an event, each with its original id.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["replay_notification"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/test": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sends a test message to every destination, including the escalation steps.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["test_notification"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/undelivered": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the messages that a destination refused or did not accept within a day, oldest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_undelivered_messages"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/undelivered/discard": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Removes all undelivered messages.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["discard_undelivered_messages"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/undelivered/resend": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Queues all undelivered messages again, each with its original id. An outdated message is followed by the
+         *     current state of its subjects.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["resend_undelivered_messages"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/undelivered/{number}/discard": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Removes one undelivered message.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["discard_undelivered_message"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/notifications/{name}/undelivered/{number}/resend": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Queues one undelivered message again, with its original id.
+         * @description Requires `notifications.manage` (granted by the role `admin`).
+         */
+        post: operations["resend_undelivered_message"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/ping-key": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the tenant's ping key, for slug URLs.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        get: operations["get_ping_key"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/ping-key/rotate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Gives the tenant a new ping key, and revokes all of its earlier ones.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["rotate_ping_key"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/pools": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists pools by name.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_pools"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/pools/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a pool, with its holders and waiting executions.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_pool"];
+        /**
+         * Creates a pool or changes its capacity. Shares that are already held are not revoked.
+         * @description Requires `limits.manage` (granted by the role `admin`).
+         */
+        put: operations["put_pool"];
+        post?: never;
+        /**
+         * Deletes a pool that no task references.
+         * @description Requires `limits.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_pool"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/queues": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the queues that have waiting or running executions, or are paused.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_queues"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/queues/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a queue. An unknown queue is reported as empty.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_queue"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/queues/{name}/pause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Pauses a queue: no new leases are granted, and workers finish what they hold.
+         * @description Requires `queues.manage` (granted by the role `operator`).
+         */
+        post: operations["pause_queue"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/queues/{name}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resumes a paused queue.
+         * @description Requires `queues.manage` (granted by the role `operator`).
+         */
+        post: operations["resume_queue"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/quotas": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists quotas and their usage: all tenants for a cluster-admin, otherwise the caller's own.
+         * @description Requires `tasks.read` (granted by the role `viewer`) or `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["list_quotas"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/quotas/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Sets a tenant's quota, replacing the previous one.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        put: operations["put_quota"];
+        post?: never;
+        /**
+         * Deletes a tenant's quota.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        delete: operations["delete_quota"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/report": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Generates a report on the tenant's executions over a period: a standalone, printable HTML page, plain
+         *     text, or CSV.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_report"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/revoked-tokens": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists revoked tokens by `jti`. Expired ones are eventually removed.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        get: operations["list_revoked_tokens"];
+        put?: never;
+        /**
+         * Revokes a JSON Web Token of the caller's tenant by its `jti`.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["revoke_token"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/runs/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a run of a workflow or chain with its steps.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_run"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/runs/{id}/cancel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Cancels a run: its unfinished executions are cancelled and no further step starts, except a workflow's
+         *     `always` steps.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["cancel_run"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/runs/{id}/retry": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Retries a run from its failed steps. The first failed step on each path gets another attempt, later steps
+         *     are re-evaluated, and successful steps are kept. With `from`, a workflow repeats that step and those that
+         *     follow it, even if the run succeeded.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["retry_run"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/runs/{id}/steps/{step}/items": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the started items of a step's matrix, in the order of the matrix.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_matrix_items"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists tasks in the order of their creation.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_tasks"];
+        put?: never;
+        /**
+         * Creates a task.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        post: operations["create_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/apply": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Atomically creates or replaces tasks by name and deletes others. Unchanged tasks are left alone. Replacing
+         *     or deleting a task requires the permission to change it.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        post: operations["apply_tasks"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/bulk": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Creates up to 10,000 tasks: independently, or all or none with `atomic=true`.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        post: operations["create_tasks"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a task by name.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_task_by_name"];
+        /**
+         * Creates or replaces a task by name. The request is idempotent, and an unchanged task is left alone. `name`
+         *     may be omitted from the body.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        put: operations["put_task_by_name"];
+        post?: never;
+        /**
+         * Deletes a task by name and cancels its unfinished executions.
+         * @description Requires `tasks.change` (granted by the role `admin`); for the caller's own tasks, `tasks.change-own` (granted by the role `editor`).
+         */
+        delete: operations["delete_task_by_name"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}/plan": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Returns what a `PUT` with the same body would do, with all defaults filled in. Changes nothing.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        post: operations["plan_task_by_name"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}/timers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's pending timers in the order in which they fire.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_timers_by_name"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}/timers/bulk": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sets up to 10,000 timers. None is set if one is invalid.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["set_timers_by_name"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/by-name/{name}/timers/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a pending timer.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_timer_by_name"];
+        /**
+         * Sets a timer, or replaces the pending one with the same key.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        put: operations["set_timer_by_name"];
+        post?: never;
+        /**
+         * Cancels a pending timer.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        delete: operations["cancel_timer_by_name"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/upcoming": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the next fires across all tasks, in order.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_upcoming_fires"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a task.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_task"];
+        /**
+         * Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
+         *     unchanged.
+         * @description Requires `tasks.change` (granted by the role `admin`); for the caller's own tasks, `tasks.change-own` (granted by the role `editor`).
+         */
+        put: operations["update_task"];
+        post?: never;
+        /**
+         * Deletes a task and cancels its unfinished executions.
+         * @description Requires `tasks.change` (granted by the role `admin`); for the caller's own tasks, `tasks.change-own` (granted by the role `editor`).
+         */
+        delete: operations["delete_task"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/backfill": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Runs every occurrence in a past time range once, with limited concurrency. Occurrences that a calendar
+         *     blocks are omitted.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["backfill_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/backfills": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's unfinished backfills.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_backfills"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/backfills/{backfill}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Cancels a backfill: its remaining occurrences do not run, and its unfinished executions are cancelled.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        delete: operations["cancel_backfill"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/events": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's own events, oldest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_task_events"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/explain": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Explains a task: its schedule in English, its next fires, what it is waiting for, and what happened at a
+         *     given time and why. A deleted task is explained from its events.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["explain_task"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/next": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's next fire times.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_next_fires"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/occurrences": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the occurrences of a task that are skipped or moved.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_changed_occurrences"];
+        put?: never;
+        /**
+         * Skips, moves or restores one upcoming occurrence without changing the definition.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["change_occurrence"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/pause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Pauses a task until it is resumed, or until the given time.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["pause_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/ping": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the ping URLs of a monitor, or of another task with a `queue` action.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        get: operations["get_ping_address"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/ping/rotate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Gives a task a new ping URL, and revokes all of its earlier ones.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["rotate_ping_address"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resumes a paused task. Its misfire policy handles the missed occurrences.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["resume_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/run": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Runs a task manually. Its overlap policy applies.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["run_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/tests/flaky": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the test cases that were flaky in a task's latest executions, the flakiest first.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_flaky_tests"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/tests/history": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the results of one test case in a task's latest executions.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_test_history"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/timers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists a task's pending timers in the order in which they fire.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_timers"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/timers/bulk": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Sets up to 10,000 timers. None is set if one is invalid.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["set_timers"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/timers/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a pending timer.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_timer"];
+        /**
+         * Sets a timer, or replaces the pending one with the same key.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        put: operations["set_timer"];
+        post?: never;
+        /**
+         * Cancels a pending timer.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        delete: operations["cancel_timer"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/schedules/forecast": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Forecasts the load: the number of fires in each upcoming time step, assuming nothing changes.
+         * @description Counts the occurrences of active tasks within `start_at`, `end_at` and `max_runs`, each delayed by its
+         *     jitter. The overlap policy decides only at fire time whether an occurrence becomes an execution. Manual
+         *     starts, events and retries are not included.
+         *
+         *     Requires `tasks.read` (granted by the role `viewer`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["forecast_load"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/secrets": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists secrets by name. Values are never returned.
+         * @description Requires `secrets.manage` (granted by the role `admin`).
+         */
+        get: operations["list_secrets"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/secrets/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Creates a secret, or changes its value or scope. Reference it as `{{secrets.NAME}}` in the URL, headers
+         *     and body of an HTTP call, or in the arguments, variables and standard input of a program.
+         * @description Requires `secrets.manage` (granted by the role `admin`).
+         */
+        put: operations["put_secret"];
+        post?: never;
+        /**
+         * Deletes a secret. From now on, attempts of tasks that reference it fail.
+         * @description Requires `secrets.manage` (granted by the role `admin`).
+         */
+        delete: operations["delete_secret"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/statistics": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns execution statistics: outcomes, durations and lateness, in total, per task and per time step.
+         * @description A range with more than 250,000 executions needs a `step` of whole quarter hours, or none.
+         *
+         *     Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["statistics"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/tenants/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Permanently deletes a tenant and all its data. Running attempts are killed. The nodes then remove its data
+         *     from their disks.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        delete: operations["delete_tenant"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/workers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists workers and their attempts: every node, and the external workers that hold or wait for work.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_workers"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/workers/{queue}/lease": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Leases executions from a queue to a worker. With `wait`, the request blocks until one is available.
+         * @description Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["lease_executions"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/healthz": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Liveness check: succeeds if the process responds. */
+        get: operations["get_health"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/hooks/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Receives a webhook of up to 1 MiB, and publishes the hook's event. The key in the path and the sender's
+         *     signature are its credentials. Query parameters are not read.
+         */
+        post: operations["deliver_to_hook"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/metrics": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns this node's metrics for Prometheus. */
+        get: operations["get_metrics"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/openapi.json": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the OpenAPI document of this API. */
+        get: operations["get_openapi"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/ping/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Reports success, for clients that can only send `GET` or `HEAD`. */
+        get: operations["ping_by_reading"];
+        put?: never;
+        /** Reports that a job which runs elsewhere has succeeded. The end of the body is stored as its result. */
+        post: operations["ping"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/ping/{key}/{signal}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Reports a signal, for clients that can only send `GET` or `HEAD`. */
+        get: operations["ping_signal_by_reading"];
+        put?: never;
+        /**
+         * Reports a start, a failure, a log message or an exit code. After a tenant's ping key, reports the success of
+         *     the monitor with that slug.
+         */
+        post: operations["ping_signal"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/ping/{key}/{slug}/{signal}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Reports a signal by slug, for clients that can only send `GET` or `HEAD`. */
+        get: operations["ping_slug_signal_by_reading"];
+        put?: never;
+        /** Reports a start, a failure, a log message or an exit code for the monitor with a slug. */
+        post: operations["ping_slug_signal"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/readyz": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Readiness check: succeeds if the node reaches a majority and has its history. */
+        get: operations["get_readiness"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+}
+export type webhooks = Record<string, never>;
+export interface components {
+    schemas: {
+        /** @description The acknowledgement of an incident. */
+        Acknowledgement: {
+            /** @description When the acknowledgement expires. Default: when the task recovers. */
+            until?: string | null;
+        };
+        /** @description What a task does. */
+        Action: components["schemas"]["HttpAction"] | components["schemas"]["ProcessAction"] | components["schemas"]["QueueAction"] | components["schemas"]["BuiltinAction"] | components["schemas"]["WorkflowAction"] | components["schemas"]["ContainerAction"];
+        /**
+         * @description The required outcome of the preceding tasks.
+         * @enum {string}
+         */
+        AfterCondition: "all_succeeded" | "all_done" | "any_failed";
+        /** @description When other tasks end. */
+        AfterTrigger: {
+            /** @description The required outcome of those tasks. Default: `all_succeeded`. */
+            condition?: components["schemas"]["AfterCondition"];
+            /** @description Their ids or names, 1 to 32. Responses contain ids. */
+            tasks: string[];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "after";
+        };
+        /** @description An agent, or a node that is a host. */
+        Agent: {
+            /** @description Those of its attempts that belong to the caller's tenant. */
+            attempts: components["schemas"]["AgentAttempt"][];
+            /** @description When it last went online or offline. */
+            changed_at: string;
+            /** @description Its condition. */
+            condition: components["schemas"]["AgentCondition"];
+            /** @description What it reports about itself. Facts never make a selector match. */
+            facts: {
+                [key: string]: string;
+            };
+            /** @description Whether it makes HTTP calls. */
+            http: boolean;
+            /** @description The container images that it allows. */
+            images: string[];
+            /** @description When it joined. */
+            joined_at: string;
+            /** @description Its labels, which `hosts.match` selects. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description Its name; `node-ID` for a node. */
+            name: string;
+            /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
+            node: boolean;
+            /** @description Whether the leader receives its heartbeats, whatever its condition. */
+            online: boolean;
+            /** @description The programs that it allows; null for any. */
+            programs: string[] | null;
+            /**
+             * Format: int32
+             * @description The number of attempts that it holds.
+             */
+            running: number;
+            /**
+             * Format: int32
+             * @description Maximum concurrent attempts; 0 while it is stopped.
+             */
+            slots: number;
+        };
+        /** @description An attempt that an agent holds. */
+        AgentAttempt: {
+            /**
+             * Format: uuid
+             * @description The execution.
+             */
+            execution_id: string;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+            /** @description Whether it has been out of contact for its `lost_after`. */
+            unreachable: boolean;
+        };
+        /**
+         * @description The condition of an agent.
+         * @enum {string}
+         */
+        AgentCondition: "online" | "offline" | "drained" | "revoked";
+        /** @description An artifact of an earlier step. */
+        AgentInput: {
+            /** @description Whether it is executable. */
+            executable: boolean;
+            /** @description Whether the program starts without it if it is unavailable. */
+            optional: boolean;
+            /** @description Its path below `ESCAPEMENT_ARTIFACTS`. */
+            path: string;
+        };
+        /** @description A request to register an agent. */
+        AgentJoin: {
+            /** @description The SHA-256 digest of the secret in the agent's key, in hexadecimal. */
+            key_digest: string;
+            /** @description The agent's name: letters, digits, `-`, `_` and `.`. */
+            name: string;
+            /** @description The join token. */
+            token: string;
+        };
+        /** @description An alert rule. */
+        Alert: {
+            /**
+             * Format: int32
+             * @description The minimum number of executions for the rule to apply.
+             */
+            at_least: number;
+            /** @description The monitored metric. */
+            figure: string;
+            /** @description The threshold; null if the rule alerts on unusual values. */
+            limit: unknown;
+            /** @description The name. */
+            name: string;
+            /** @description The evaluation window. */
+            over: string;
+            /** @description The monitored queue, if any. */
+            queue: string | null;
+            /** @description The active alerts. */
+            raised: components["schemas"]["RaisedAlert"][];
+            /**
+             * Format: int32
+             * @description The multiple of the usual spread that counts as unusual.
+             */
+            spreads: number;
+            tasks: components["schemas"]["TaskScope"];
+            /** @description Time of the last change. */
+            updated_at: string;
+            /** @description The subject that made the last change. */
+            updated_by: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each change.
+             */
+            version: number;
+        };
+        /** @description The definition of an alert rule. */
+        AlertDefinition: {
+            /**
+             * Format: int32
+             * @description The minimum number of executions in the window for the rule to apply. Default: 10.
+             */
+            at_least?: number | null;
+            /**
+             * @description `failure_rate`, `lateness`, `duration`, `queue_time`, `running_time`, `disk_free`,
+             *     `disk_full_in`, `queue_length` or `queue_age`.
+             * @example failure_rate
+             */
+            figure: string;
+            /**
+             * @description The threshold: a ratio such as `0.2` for `failure_rate`, the minimum free bytes for `disk_free`, a
+             *     count for `queue_length`, and a duration such as `5m` for the others. If omitted, the rule alerts
+             *     on values that are unusual for the hour; `disk_full_in` defaults to `1d`.
+             */
+            limit?: unknown;
+            /**
+             * @description The evaluation window, ending now. Default: `1h`.
+             * @example 1h
+             */
+            over?: string | null;
+            /** @description For `queue_length` and `queue_age`: only consider this queue of external workers. */
+            queue?: string | null;
+            /**
+             * Format: int32
+             * @description How far a value must be from the usual level to count as unusual, in multiples of the usual
+             *     spread. Default: 5.
+             */
+            spreads?: number | null;
+            tasks?: components["schemas"]["TaskScope"] | null;
+        };
+        /** @description The alerts that a rule would have raised. */
+        AlertTrial: {
+            /** @description The start of the tested range. */
+            from: string;
+            /** @description The alerts; at most 1000. */
+            items: components["schemas"]["PastAlert"][];
+            /** @description The end of the tested range. */
+            to: string;
+        };
+        /** @description An API key, without the key itself. */
+        ApiKey: {
+            /** @description The operation ids to which it is limited. */
+            calls: string[];
+            /** @description When the key was created. */
+            created_at: string;
+            /** @description Who created the key. */
+            created_by: string;
+            /** @description When the key expires; null if it is valid until revoked. */
+            expires_at: string | null;
+            /** @description The host labels to which it is limited; omitted if there are none. */
+            host_labels?: {
+                [key: string]: string;
+            };
+            /** @description The labels to which it is limited. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description When the key was last used, to the hour. */
+            last_used_at: string | null;
+            /** @description The name. */
+            name: string;
+            /** @description The queues to which it is limited. */
+            queues: string[];
+            /** @description The key's roles. */
+            roles: string[];
+        };
+        /** @description A step of a workflow that waits for a person, and what a decision on it covers. */
+        Approval: {
+            /** @description The artifacts of the steps before it, ordered by step, item and path. */
+            artifacts: components["schemas"]["ApprovalArtifact"][];
+            /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
+            digest: string;
+            /** @description The digests that `digest` is computed from. */
+            digests: components["schemas"]["ApprovalDigests"];
+            /** @description When it times out; null if it waits indefinitely. */
+            expires_at: string | null;
+            /**
+             * Format: uuid
+             * @description The step's execution.
+             */
+            id: string;
+            /** @description The steps that run only if it is granted. */
+            later_steps: string[];
+            /** @description Whether the requesters may not approve. */
+            not_requester: boolean;
+            /** @description The run's parameters. */
+            parameters: {
+                [key: string]: unknown;
+            };
+            /** @description When it began to wait. */
+            requested_at: string;
+            /** @description Who started or retried the run. */
+            requesters: string[];
+            /** @description The role that the approver needs; null if anyone who may operate the task decides. */
+            role: string | null;
+            /**
+             * Format: uuid
+             * @description Its run.
+             */
+            run_id: string;
+            /** @description The step's name. */
+            step: string;
+            /**
+             * Format: uuid
+             * @description The workflow's task.
+             */
+            task_id: string;
+            /** @description The task's name in the definition that the run uses. */
+            task_name: string;
+            /**
+             * Format: int32
+             * @description The version of that definition.
+             */
+            task_version: number;
+        };
+        /** @description A file that an approval covers. */
+        ApprovalArtifact: {
+            /**
+             * Format: uuid
+             * @description The execution from which it can be downloaded.
+             */
+            execution_id: string;
+            /**
+             * Format: int32
+             * @description The index of the item in that step's matrix, from 0; null without a matrix.
+             */
+            item: number | null;
+            /** @description Its path. */
+            path: string;
+            /** @description The SHA-256 digest of its content. */
+            sha256: string;
+            /** @description The step that kept it. */
+            step: string;
+        };
+        /** @description A recorded decision on an approval. */
+        ApprovalDecision: {
+            /** @description Who decided. */
+            approver: string;
+            /**
+             * Format: int64
+             * @description The `seq` of the decision's event, for `escapement audit prove`.
+             */
+            audit_seq: number;
+            /** @description The approver's comment. */
+            comment: string | null;
+            /** @description When the decision was recorded. */
+            decided_at: string;
+            /** @description `approved` or `rejected`. */
+            decision: string;
+            /** @description The digest of what was decided on. */
+            digest: string;
+            /**
+             * Format: uuid
+             * @description The step's execution, whose `result` has the other fields.
+             */
+            execution_id: string;
+        };
+        /** @description SHA-256 digests of the parts of an approval. */
+        ApprovalDigests: {
+            /** @description Of the list of artifacts. */
+            artifacts: string;
+            /** @description Of the definition as it is stored. */
+            definition: string;
+            /** @description Of the parameters. */
+            parameters: string;
+        };
+        /** @description A file that an attempt kept. It stays listed after its content has expired. */
+        Artifact: {
+            /**
+             * Format: int32
+             * @description The attempt that kept it, from 1.
+             */
+            attempt: number;
+            /**
+             * Format: int64
+             * @description Its size.
+             */
+            bytes: number;
+            /** @description Whether it is executable. */
+            executable: boolean;
+            /**
+             * Format: uuid
+             * @description The execution that kept it. In the list of a workflow, this is the step's execution.
+             */
+            execution_id: string;
+            /**
+             * Format: int32
+             * @description The position of the item in the step's matrix, from 0; null without a matrix.
+             */
+            item: number | null;
+            /** @description Whether it is a test report that matched the action's `junit`. */
+            junit: boolean;
+            /** @description Whether that is the execution's latest attempt, whose artifacts later steps get. */
+            latest: boolean;
+            /**
+             * @description Its path below the program's working directory.
+             * @example dist/app.tar.gz
+             */
+            path: string;
+            /** @description The SHA-256 digest of its content, in hexadecimal. */
+            sha256: string;
+            /** @description The name of the step; null outside a workflow. */
+            step: string | null;
+        };
+        /** @description One attempt. */
+        Attempt: {
+            /**
+             * Format: double
+             * @description CPU time of the program and its descendants; null for other actions, or if unknown.
+             */
+            cpu_seconds: number | null;
+            /** @description Why it failed. */
+            error: string | null;
+            failure: components["schemas"]["Failure"] | null;
+            /** @description The end time. */
+            finished_at: string | null;
+            /** @description The host, if an agent ran the attempt. */
+            host?: string | null;
+            /** @description Present and true while its host has been out of contact for the task's `lost_after`. */
+            is_unreachable?: boolean;
+            /**
+             * Format: int32
+             * @description The attempt number, from 1.
+             */
+            number: number;
+            /** @description The outcome; null while the attempt runs. */
+            outcome: string | null;
+            /**
+             * Format: int64
+             * @description Peak memory of the largest process, in bytes.
+             */
+            peak_memory_bytes: number | null;
+            /** @description The start time. */
+            started_at: string;
+            /** @description The worker that ran the attempt. */
+            worker: string;
+        };
+        /** @description An occurrence that should have fired, and its outcome. */
+        AuditedFire: {
+            /** @description The scheduled time, or the time to which the occurrence was manually moved. */
+            at: string;
+            /** @description The execution that was created or skipped. */
+            execution_id: string | null;
+            /** @description The reason in a sentence. */
+            explanation: string | null;
+            /** @description When that host started or skipped it, which may be long before `settled_at`. Absent if that is unknown. */
+            handled_at?: string | null;
+            /** @description The outcomes on its hosts, for each step that runs on each host. Absent if there is none. */
+            hosts?: components["schemas"]["AuditedHosts"][];
+            /**
+             * Format: int64
+             * @description Milliseconds from the scheduled time to that timestamp, or to `handled_at`, if the occurrence fired.
+             */
+            lateness_ms: number | null;
+            /** @description The host to which the occurrence is or was lent (`offline`). Absent otherwise. */
+            lent_to?: string | null;
+            /**
+             * Format: int64
+             * @description The index of the log entry that settled the occurrence.
+             */
+            log_index: number | null;
+            /** @description The original time of a moved occurrence. */
+            moved_from: string | null;
+            /**
+             * @description `overlap`, `overlap_queue_full`, `too_many_open`, `owner_disabled`, `quota_reached`, `calendar`,
+             *     `by_hand`, `moved`, `paused`, `made_good`, `passed_over`, `clock_ahead`, `unsettled` or `groundless`.
+             *     For a task with `offline` also `lent`, `awaiting_return`, `handover`, `outcome_unknown` or `duplicate`.
+             *     For a timer `cancelled`, `replaced`, `task_deleted`, `restored`, `paused`, `overdue`, `overtaken`, `early`,
+             *     `never_set` or `duplicate`.
+             */
+            reason: string | null;
+            /**
+             * Format: int64
+             * @description The `seq` of the event that settled it.
+             */
+            seq: number | null;
+            /** @description The leader's timestamp on the log entry that settled the occurrence. */
+            settled_at: string | null;
+            /**
+             * @description `on_time` (timestamped at most one second after it was due), `late`, `delayed_by_overlap`, `skipped`,
+             *     `missed`, `pending`, or `unexpected` (it fired although no definition scheduled it, or it should not
+             *     have fired).
+             */
+            status: string;
+            /** @description The task. */
+            task_id: string;
+            /** @description The tenant. */
+            tenant: string;
+            /** @description The key, if the occurrence is a timer. Absent otherwise. */
+            timer_key?: string | null;
+        };
+        /** @description A page of occurrences, with totals for the whole range. */
+        AuditedFires: {
+            /** @description The time as of which the result holds. */
+            as_of: string;
+            /** @description The occurrences, in order. */
+            items: components["schemas"]["AuditedFire"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor: string | null;
+            /** @description Totals per status for the whole range. */
+            totals: components["schemas"]["FireTotals"];
+            /** @description The version of the time zone data used to evaluate the schedules. */
+            zone_data: string;
+        };
+        /** @description A host on which an occurrence has not succeeded exactly once. */
+        AuditedHost: {
+            /** @description The host's latest execution. */
+            execution_id: string | null;
+            /** @description The reason in a sentence. */
+            explanation: string;
+            /** @description The host's name. */
+            host: string;
+            /** @description Whether the log is inconsistent about the host. */
+            is_discrepancy: boolean;
+            /** @description Whether an attempt started on the host. */
+            ran: boolean;
+            /**
+             * @description `pending`, `failed`, `timed_out`, `lost`, `cancelled`, `skipped`, `missing` (the run ended without an
+             *     outcome for the host) or `duplicate` (the host has more than one).
+             */
+            status: string;
+        };
+        /** @description The outcomes of one step of an occurrence on each of its hosts. */
+        AuditedHosts: {
+            /** @description Every other host, and the discrepancies of rounds before a retry. */
+            exceptions: components["schemas"]["AuditedHost"][];
+            /** @description The number of hosts on which an attempt started. */
+            ran: number;
+            /** @description The step; `hosts` for a task that is not a workflow. */
+            step: string;
+            /** @description The number of hosts on which it succeeded. */
+            succeeded: number;
+            /** @description The number of hosts that were fixed in the log; 0 if none matched. */
+            total: number;
+        };
+        /** @description A backfill. */
+        Backfill: {
+            /**
+             * Format: int32
+             * @description Maximum concurrent executions.
+             */
+            concurrency: number;
+            /** @description The first occurrence. */
+            from: string;
+            /** @description The backfill's id. */
+            id: string;
+            /**
+             * Format: int32
+             * @description The number of occurrences not yet started.
+             */
+            left: number;
+            /**
+             * Format: int32
+             * @description The number of unfinished executions.
+             */
+            open: number;
+            /** @description When the backfill was requested. */
+            started_at: string;
+            /** @description The task that is run. */
+            task_id: string;
+            /** @description The last occurrence. */
+            to: string;
+            /**
+             * Format: int32
+             * @description The number of occurrences.
+             */
+            total: number;
+        };
+        /** @description A past time range to run. */
+        BackfillRange: {
+            /**
+             * Format: int32
+             * @description Maximum concurrent executions. Default: `1`.
+             */
+            concurrency?: number;
+            /**
+             * @description The start of the range (inclusive).
+             * @example 2026-03-01T00:00:00Z
+             */
+            from: string;
+            /**
+             * @description The end of the range (inclusive), which must be in the past.
+             * @example 2026-03-02T00:00:00Z
+             */
+            to: string;
+        };
+        /** @description The circuit breaker of a target. */
+        Breaker: {
+            /** @description When the state last changed; null if it never did. */
+            changed_at: string | null;
+            /**
+             * Format: int32
+             * @description Failed attempts since the last success.
+             */
+            failures: number;
+            /**
+             * @description Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
+             *     image, `queue:` and a queue, or
+             *     `builtin`.
+             * @example http:runner.example
+             */
+            key: string;
+            /** @description When a probe attempt is allowed; null unless the breaker opened automatically. */
+            open_until: string | null;
+            /**
+             * Format: uuid
+             * @description The execution whose attempt is probing the target.
+             */
+            probe: string | null;
+            /** @description The breaker's state. */
+            state: components["schemas"]["BreakerState"];
+            /** @description The number of waiting executions that call the target. */
+            waiting: number;
+        };
+        /** @description A manual change to a circuit breaker. */
+        BreakerChange: {
+            /** @description The new state. */
+            state: components["schemas"]["WantedBreakerState"];
+        };
+        /**
+         * @description The state of a circuit breaker.
+         * @enum {string}
+         */
+        BreakerState: "closed" | "open" | "half_open";
+        /** @description Runs one of the scheduler's builtin operations. */
+        BuiltinAction: {
+            /** @description The operation. */
+            operation: components["schemas"]["Operation"];
+            /** @description A JSON object. */
+            parameters?: unknown;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "builtin";
+        };
+        /** @description The result for one task of a bulk request. */
+        BulkItemResult: {
+            /** @description The error code, if the task failed. */
+            code?: string | null;
+            /** @description A human-readable description of the problem. */
+            detail?: string | null;
+            /** @description The invalid fields, relative to the task. */
+            errors?: components["schemas"]["FieldError"][];
+            /**
+             * Format: uuid
+             * @description Its id, if it was created.
+             */
+            id?: string | null;
+            /** @description The zero-based index in the request. */
+            index: number;
+            /**
+             * Format: int32
+             * @description The HTTP status that a single request would have returned.
+             */
+            status: number;
+            /**
+             * Format: int32
+             * @description Its version, if it was created.
+             */
+            version?: number | null;
+        };
+        /** @description The result of a bulk request. */
+        BulkResult: {
+            /** @description The number of tasks created. */
+            created: number;
+            /** @description The number of tasks that failed. */
+            failed: number;
+            /** @description One result per task, in request order. */
+            items: components["schemas"]["BulkItemResult"][];
+        };
+        /** @description A timer in a bulk request. */
+        BulkTimer: {
+            /** @description When it fires. A time in the past means now. */
+            at?: string | null;
+            /**
+             * @description The delay from now, by the cluster's clock. Give either this or `at`.
+             * @example 30m
+             */
+            in?: string | null;
+            /** @description Its key. */
+            key: string;
+            /** @description It fires at most this long after the first of the pending timers that replaced each other was set. */
+            max_delay?: string | null;
+            /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
+            parameters?: unknown;
+        };
+        /** @description A named set of days and windows that restricts the schedules of the tasks that reference it. */
+        Calendar: components["schemas"]["CalendarDefinition"] & {
+            /**
+             * @description The name, from the path.
+             * @example de-holidays
+             */
+            name: string;
+            /**
+             * Format: int64
+             * @description Number of tasks that reference it.
+             */
+            tasks: number;
+            /** @description Time of the last change. */
+            updated_at: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each change.
+             */
+            version: number;
+        };
+        /** @description The definition of a calendar. */
+        CalendarDefinition: {
+            /**
+             * @description Days and inclusive ranges of days. Without a year, they recur every year.
+             * @example [
+             *       "2026-12-25",
+             *       "2026-12-24/2027-01-01",
+             *       "12-25"
+             *     ]
+             */
+            days?: string[];
+            /** @description A human-readable description. */
+            description?: string;
+            /** @description Whether tasks are excluded from the covered times or restricted to them. Default: `exclude`. */
+            mode?: components["schemas"]["CalendarMode"];
+            /**
+             * @description The IANA time zone of the days, and of windows without their own. If null, each task's own time
+             *     zone applies.
+             */
+            timezone?: string | null;
+            /**
+             * @description Weekly or daily windows, with an exclusive end. A window may have its own time zone.
+             * @example [
+             *       "Sat 22:00-Sun 04:00 Europe/Paris",
+             *       "22:00-04:00"
+             *     ]
+             */
+            windows?: string[];
+        };
+        /**
+         * @description How a calendar treats the times it covers.
+         * @enum {string}
+         */
+        CalendarMode: "exclude" | "only";
+        /** @description The head of a tenant's hash chain. */
+        Chain: {
+            /** @description The hash of the last event, which covers all earlier events. */
+            hash: string;
+            /** @description The hash of that event. */
+            let_go_hash: string;
+            /**
+             * Format: int64
+             * @description The `seq` of the last pruned event (`keep_events`); 0 if none were pruned.
+             */
+            let_go_seq: number;
+            /**
+             * Format: int32
+             * @description The tenant's numeric ID, as stored in its events.
+             */
+            number: number;
+            /**
+             * Format: int64
+             * @description The `seq` of the last event.
+             */
+            seq: number;
+            /** @description The tenant. */
+            tenant: string;
+        };
+        /** @description The head of a tenant's hash chain at a checkpoint. */
+        ChainCheckpoint: {
+            /**
+             * Format: int64
+             * @description The number of retained events.
+             */
+            events: number;
+            /** @description The hash of the last event, which covers all earlier events. */
+            hash: string;
+            /**
+             * Format: int64
+             * @description The number of earlier events that had been pruned (`keep_events`).
+             */
+            let_go: number;
+            /**
+             * Format: int32
+             * @description The tenant's numeric ID, as stored in its events.
+             */
+            number: number;
+            /** @description The root of the Merkle tree (RFC 6962) whose leaves are the hashes of the retained events. */
+            root: string;
+            /** @description The tenant. */
+            tenant: string;
+        };
+        /** @description The heads of the hash chains. */
+        Chains: {
+            /** @description Whether all tenants are included, as a replay of the state requires. */
+            all_tenants: boolean;
+            /** @description The hash chains. */
+            items: components["schemas"]["Chain"][];
+            /**
+             * Format: int64
+             * @description The log index up to which events may have been pruned (`keep_events`); 0 if none were.
+             */
+            let_go_log_index: number;
+            /**
+             * Format: int64
+             * @description The log index at which these are the heads.
+             */
+            log_index: number;
+            /** @description Always null: there is one page. */
+            next_cursor?: string | null;
+            /** @description The hash of the whole state at `log_index`, if requested with `state=true`. */
+            state_hash: string | null;
+        };
+        /**
+         * @description The kind of a planned change.
+         * @enum {string}
+         */
+        Change: "create" | "replace" | "none";
+        /** @description An occurrence that is skipped or moved. */
+        ChangedOccurrence: {
+            /** @description The scheduled time. */
+            at: string;
+            /** @description `skip` or `move`. */
+            do: string;
+            /** @description Whether it was moved to an earlier time and has already run. */
+            done: boolean;
+            /** @description The new time. */
+            to: string | null;
+        };
+        /**
+         * @description The channel that delivers messages. Strings may reference secrets as `{{secrets.NAME}}`. Secret values are
+         *     returned as `***`, which may be sent back unchanged. Callers without `notifications.manage` see only the
+         *     scheme, host and port of a URL, and no arguments of a program.
+         */
+        Channel: components["schemas"]["WebhookChannel"] | components["schemas"]["EmailChannel"] | components["schemas"]["SlackChannel"] | components["schemas"]["TeamsChannel"] | components["schemas"]["PagerdutyChannel"] | components["schemas"]["ProgramChannel"] | components["schemas"]["QueueChannel"] | components["schemas"]["EventChannel"];
+        /** @description The heads of the hash chains, signed by the cluster. */
+        Checkpoint: {
+            /** @description The time of the checkpoint. */
+            at: string;
+            /** @description The name of the cluster. */
+            cluster: string;
+            /** @description The cluster's public key in base64url, as in `/.well-known/jwks.json`. */
+            key: string;
+            /**
+             * Format: int64
+             * @description The log index at which these were the heads.
+             */
+            log_index: number;
+            /**
+             * @description The Ed25519 signature in base64url of this document without this field, in the canonical form of RFC
+             *     8785.
+             */
+            signature: string;
+            /** @description The hash chains. */
+            tenants: components["schemas"]["ChainCheckpoint"][];
+        };
+        /** @description When to stop calling a target that keeps failing. */
+        CircuitBreaker: {
+            /**
+             * Format: int32
+             * @description How many consecutive failures open the breaker.
+             */
+            failure_threshold: number;
+            /** @description How long it stays open. */
+            open_for: string;
+        };
+        /** @description The cluster's members and leader. */
+        Cluster: {
+            /**
+             * Format: int64
+             * @description The leader; null if none is known, or if it has lost its quorum.
+             */
+            leader: number | null;
+            /** @description Whether a majority of voters responds. Without one, nothing fires and nothing can be changed. */
+            majority: boolean;
+            /** @description The master keys that a member has or the state needs. Only in the response of `get_cluster_status`. */
+            master_keys?: components["schemas"]["MasterKey"][];
+            /**
+             * Format: int64
+             * @description The responding node. If it is not among the members, it was removed or has not been added yet.
+             */
+            node: number | null;
+            /** @description The members. */
+            nodes: components["schemas"]["Node"][];
+            /**
+             * Format: int32
+             * @description The node's process ID.
+             */
+            process: number;
+            /**
+             * Format: int64
+             * @description The Raft term.
+             */
+            term: number;
+            /** @description The program's version. */
+            version: string;
+            /** @description Problems that need attention, such as differing time zone data. */
+            warnings: string[];
+            /**
+             * @description The leader's version of the IANA time zone data, which is used for scheduling; null if unknown.
+             * @example 2025b
+             */
+            zone_data: string | null;
+        };
+        /**
+         * @description What ends an attempt of an HTTP action.
+         * @enum {string}
+         */
+        Completion: "response" | "callback";
+        /**
+         * @description An attempt's outcome, as reported by its worker.
+         * @enum {string}
+         */
+        CompletionOutcome: "succeeded" | "failed";
+        /** @description The completion of an attempt. */
+        CompletionReport: {
+            /** @description Why it failed. */
+            error?: string | null;
+            /** @description The items that failed. The next attempt receives them as `retry_items`. */
+            failed_items?: unknown[] | null;
+            failure?: components["schemas"]["ReportedFailure"] | null;
+            /** @description The lease token. */
+            lease_token: string;
+            /** @description How it ended. */
+            outcome: components["schemas"]["CompletionOutcome"];
+            /** @description The result: any JSON, up to 16 KiB, or 160 KiB if a later step's matrix comes from it. */
+            result?: unknown;
+            /** @description The minimum delay before the next attempt: a duration such as `90s`, up to one day. */
+            retry_after?: string | null;
+        };
+        /** @description Runs a container on a host that allows its image. */
+        ContainerAction: {
+            /** @description The command and its arguments. Default: the image's. */
+            command?: string[];
+            /** @description Replaces the image's entry point, and with it the image's command. */
+            entrypoint?: string[];
+            /** @description Environment variables to set in addition to the scheduler's own. A value is a single line. */
+            env?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The image, written as in the host's allow list.
+             * @example docker.io/library/alpine:3.20
+             */
+            image: string;
+            /** @description Its resource limits. */
+            limits?: components["schemas"]["Limits"];
+            /** @description Paths of the host that it sees, at most 64, each with `source`, `target` and optionally `read_only`. */
+            mounts?: components["schemas"]["ContainerMount"][];
+            /** @description When the image is downloaded. Default: `missing`. */
+            pull?: components["schemas"]["ImagePull"];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "container";
+        };
+        /** @description A path of the host that a container sees. */
+        ContainerMount: {
+            /** @description Whether the container can only read it. Default: false. */
+            read_only?: boolean;
+            /** @description The absolute path on the host, which the host must allow. */
+            source: string;
+            /** @description The absolute path in the container. */
+            target: string;
+        };
+        /** @description Counts of executions. */
+        Counts: {
+            /** @description The number of executions per status. */
+            counts: {
+                [key: string]: number;
+            };
+            /**
+             * Format: int64
+             * @description Median lateness of the last hour's fires, measured to `fired_at`; null without fires.
+             */
+            lateness_p50_ms: number | null;
+            /**
+             * Format: int64
+             * @description The 99th percentile of that lateness.
+             */
+            lateness_p99_ms: number | null;
+            /**
+             * Format: int64
+             * @description Executions that wait for a worker.
+             */
+            queue_depth: number;
+            /**
+             * Format: int64
+             * @description Executions with an attempt running on a worker.
+             */
+            running: number;
+            /** @description Workers that accept new work. */
+            workers: number;
+        };
+        /** @description At the local times that match a cron expression. */
+        CronTrigger: {
+            /** @description How daylight saving time changes are handled. */
+            dst?: components["schemas"]["Dst"];
+            /**
+             * @description Five fields as in crontab, six with leading seconds, or a shorthand such as `@daily`. With
+             *     `syntax` `quartz`, six or seven fields as in Quartz.
+             * @example 0 2 * * 1-5
+             */
+            expression: string;
+            /** @description The syntax of the expression. Default: `crontab`. */
+            syntax?: components["schemas"]["Syntax"];
+            /**
+             * @description An IANA time zone. Default: UTC.
+             * @example Europe/Berlin
+             */
+            timezone?: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "cron";
+        };
+        /** @description The result of retrying dead letters. */
+        DeadLettersRetried: {
+            /** @description The `cursor` for the next request; null if there are no more. */
+            next_cursor: string | null;
+            /** @description The executions that were not retried. */
+            refused: components["schemas"]["NotRetried"][];
+            /** @description The executions that were retried. */
+            retried: string[];
+        };
+        /**
+         * @description The kind of change to an occurrence.
+         * @enum {string}
+         */
+        Deed: "skip" | "move" | "restore";
+        /** @description A delivery that keeps failing. */
+        Delayed: {
+            /** @description The error. */
+            error: string;
+            /** @description The start time. */
+            since: string;
+        };
+        /**
+         * @description What happens to an attempt whose worker is lost or whose outcome is unknown.
+         * @enum {string}
+         */
+        Delivery: "at_least_once" | "at_most_once";
+        /** @description The delivery state of a channel, an escalation step or a mail recipient. */
+        Destination: {
+            /**
+             * Format: int64
+             * @description The number of changes that were dropped because its outbox was full.
+             */
+            dropped: number;
+            failing: components["schemas"]["Delayed"] | null;
+            /**
+             * @description Identifies it within the notification.
+             * @example 0-slack
+             */
+            id: string;
+            /** @description The address, if it is a mail recipient. */
+            recipient: string | null;
+            /**
+             * Format: int32
+             * @description 0 for the notification's channel, and from 1 the escalation step.
+             */
+            step: number;
+            /** @description The type of its channel. */
+            type: string;
+            /**
+             * Format: int64
+             * @description The number of messages that are no longer retried and can be resent.
+             */
+            undelivered: number;
+            /**
+             * Format: int64
+             * @description The number of changes that wait for delivery. One message may report several.
+             */
+            waiting: number;
+        };
+        /** @description A disabled user: their tasks do not run and their tokens are rejected. */
+        DisabledUser: {
+            /** @description When the user was disabled. */
+            disabled_at: string;
+            /** @description Who disabled the user. */
+            disabled_by: string;
+            /** @description The `sub` of their tokens. */
+            subject: string;
+        };
+        /** @description A member's disk usage, in bytes. */
+        Disk: {
+            /**
+             * Format: int64
+             * @description Size of the event log.
+             */
+            event_log: number;
+            /**
+             * Format: int64
+             * @description Free space; null if the operating system does not report it.
+             */
+            free: number | null;
+            /**
+             * Format: int64
+             * @description Size of the captured output of attempts.
+             */
+            output: number;
+            /**
+             * Format: int64
+             * @description Size of the Raft log.
+             */
+            raft_log: number;
+            /**
+             * Format: int64
+             * @description Size of the read models.
+             */
+            read_models: number;
+            /**
+             * Format: int64
+             * @description Size of the state snapshots.
+             */
+            snapshots: number;
+        };
+        /** @description What happens to local times that a clock change skips or repeats. */
+        Dst: {
+            /** @description For local times that exist twice. */
+            fold?: components["schemas"]["Fold"];
+            /** @description For local times that do not exist. */
+            gap?: components["schemas"]["Gap"];
+        };
+        /** @description Sends mail through the configured server. */
+        EmailChannel: {
+            /**
+             * @description The recipients.
+             * @example [
+             *       "ops@example.com"
+             *     ]
+             */
+            to: string[];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "email";
+        };
+        /** @description An escalation step. */
+        Escalation: {
+            /**
+             * @description The delay after the failure was notified.
+             * @example 15m
+             */
+            after: string;
+            /** @description Where the escalation is sent. */
+            channel: components["schemas"]["Channel"];
+        };
+        /** @description An event, numbered within its tenant and linked by hash to the previous one. */
+        Event: {
+            /** @description The subject that caused the event. */
+            actor: string;
+            /** @description The leader's timestamp. */
+            at: string;
+            /**
+             * Format: int32
+             * @description Milliseconds by which the leader's clock was ahead of most nodes', negative if behind; absent if no
+             *     offset was known.
+             */
+            clock_ahead_ms?: number | null;
+            /** @description The request or execution that the event originates from. */
+            correlation_id: string;
+            /** @description The event's data. */
+            data: unknown;
+            /** @description The event's hash, in hexadecimal. */
+            hash: string;
+            /**
+             * Format: int64
+             * @description The index of the log entry that produced the event.
+             */
+            log_index: number;
+            /** @description The hash of the previous event. */
+            previous_hash: string;
+            /**
+             * Format: int64
+             * @description The position in the tenant's hash chain, from 1.
+             */
+            seq: number;
+            /** @description The tenant. */
+            tenant: string;
+            /** @description The event type. */
+            type: string;
+        };
+        /** @description Publishes an event with the message as its payload, which triggers the tasks that listen for it. */
+        EventChannel: {
+            /** @description The event name. */
+            event: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "event";
+        };
+        /** @description When an event with this name is published and its payload matches the filter. */
+        EventTrigger: {
+            /**
+             * @description JSON Pointers into the payload, with the values that they must all equal. Default: every event
+             *     with this name matches.
+             * @example {
+             *       "/branch": "main"
+             *     }
+             */
+            filter?: {
+                [key: string]: unknown;
+            };
+            /**
+             * @description The event's name.
+             * @example build.finished
+             */
+            name: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "event";
+        };
+        /** @description An execution: one occurrence of a task with all of its attempts. */
+        Execution: {
+            /**
+             * Format: int32
+             * @description The number of its latest attempt; 0 before the first.
+             */
+            attempt: number;
+            /** @description Its latest attempts, oldest first. */
+            attempts: components["schemas"]["Attempt"][];
+            /**
+             * Format: int32
+             * @description Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it
+             *     fired that much earlier. Negative if later; null if no offset was known.
+             */
+            clock_ahead_ms: number | null;
+            /** @description The request that the execution originates from. */
+            correlation_id: string;
+            /** @description Why its last attempt failed. */
+            error: string | null;
+            /** @description The end time. */
+            finished_at: string | null;
+            /**
+             * @description When the leader timestamped the fire to propose it. The commit follows after the commit latency
+             *     (metric `escapement_commit_latency_seconds`). Null if the execution was skipped. For a lent occurrence it
+             *     is the start on the host, or null if that is unknown.
+             */
+            fired_at: string | null;
+            /** @description Its host: the one that a run on each host gave it, or else the agent of its latest attempt. */
+            host?: string | null;
+            /**
+             * Format: uuid
+             * @description The execution's id, which its target also receives as `Idempotency-Key`.
+             */
+            id: string;
+            /** @description Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists. */
+            is_workflow: boolean;
+            /**
+             * Format: int64
+             * @description Milliseconds from `scheduled_at` to `fired_at`. The leader's metric `escapement_lateness_seconds`
+             *     measures up to the commit instead.
+             */
+            lateness_ms: number | null;
+            /**
+             * Format: int64
+             * @description The index of the log entry that created the execution.
+             */
+            log_index: number;
+            /** @description Its item of the step's matrix, with one value of each axis. */
+            matrix: Record<string, unknown> | null;
+            /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
+            parameters: Record<string, unknown> | null;
+            /**
+             * Format: int32
+             * @description The priority, from 0 (lowest) to 9; null once the execution has ended.
+             */
+            priority: number | null;
+            progress: components["schemas"]["Progress"] | null;
+            /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
+            reason: string | null;
+            /** @description The result. */
+            result: unknown;
+            /** @description The items last reported as failed. They are passed to the next attempt. */
+            retry_items: unknown[] | null;
+            /**
+             * Format: int32
+             * @description The attempt of its workflow's run to which the step belongs, from 1.
+             */
+            round: number | null;
+            /**
+             * Format: uuid
+             * @description The run that the execution belongs to: its own id, unless it follows other executions in their run.
+             */
+            run_id: string;
+            /** @description The scheduled time. */
+            scheduled_at: string;
+            /** @description When its first attempt was granted. */
+            started_at: string | null;
+            /** @description The status. */
+            status: components["schemas"]["Status"];
+            /** @description The name of its step, if it is a step of a workflow. */
+            step: string | null;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+            /** @description The task's current name; null if the task was deleted. */
+            task_name: string | null;
+            /**
+             * Format: int32
+             * @description The version of the definition that it runs.
+             */
+            task_version: number;
+            /** @description The tenant. */
+            tenant: string;
+            /** @description The key of the timer that started it, if any. */
+            timer_key?: string | null;
+            /** @description What triggered the execution. */
+            trigger: components["schemas"]["TriggeredBy"];
+            /** @description What the execution is waiting for; null while it runs and once it has ended. */
+            waiting_for: string | null;
+        };
+        /** @description A change to a queued execution. */
+        ExecutionChange: {
+            /**
+             * Format: int32
+             * @description The priority, from 0 (lowest) to 9.
+             */
+            priority: number;
+        };
+        /** @description An explanation of a task's schedule and state. */
+        Explanation: {
+            instant: components["schemas"]["Instant"] | null;
+            /** @description The next fires, if nothing changes. A manual skip or move is mentioned in `note`. */
+            next: components["schemas"]["Occurrence"][];
+            /**
+             * @description When it fires, in English.
+             * @example at 02:00 from Monday to Friday, Berlin time; not on de-holidays
+             */
+            schedule: string;
+            /** @description `active`, `paused`, `finished` or `deleted`. */
+            state: string;
+            /** @description The task. */
+            task_id: string;
+            /** @description The task's IANA time zone. */
+            timezone: string;
+            /** @description What the task is currently waiting for. */
+            waits_for: components["schemas"]["Wait"][];
+        };
+        /** @description A failing task. */
+        FailingTask: {
+            /** @description Who acknowledged the incident, if anyone. */
+            acknowledged_by: string | null;
+            /** @description When the acknowledgement expires; null if it lasts until the task recovers. */
+            acknowledged_until: string | null;
+            /**
+             * Format: int32
+             * @description The number of consecutive failures.
+             */
+            failures: number;
+            /** @description The start time. */
+            since: string;
+            /** @description The task. */
+            task_id: string;
+            /** @description The task's name, if it still exists. */
+            task_name: string | null;
+        };
+        /** @description The class of an attempt's failure, as matched by a task's `retry.retry_on`. */
+        Failure: {
+            /**
+             * @description `http_status`, `exit_code`, `signal`, `timeout`, `connection`, `other`, or `inputs`, which is never
+             *     retried.
+             */
+            class: string;
+            /**
+             * Format: int32
+             * @description The status, the exit code or the signal.
+             */
+            code: number | null;
+        };
+        /** @description A validation error for one field. */
+        FieldError: {
+            /** @description What is wrong and what is allowed. */
+            detail: string;
+            /** @description A JSON Pointer to the field, or `?` and the name of a query parameter. */
+            pointer: string;
+        };
+        /** @description Statistics for a set of executions. */
+        Figures: {
+            /** @description The number of executions per status. Zero counts are omitted. */
+            counts: {
+                [key: string]: number;
+            };
+            /**
+             * Format: double
+             * @description Total CPU time of all attempts' programs; null if no program ran.
+             */
+            cpu_seconds: number | null;
+            duration_ms: components["schemas"]["Spread"] | null;
+            /**
+             * Format: int64
+             * @description The number of executions.
+             */
+            executions: number;
+            lateness_ms: components["schemas"]["Spread"] | null;
+            /**
+             * Format: int64
+             * @description The highest peak memory of any program; null if no program ran.
+             */
+            peak_memory_bytes: number | null;
+            /**
+             * Format: int64
+             * @description Attempts after the first ones.
+             */
+            retries: number;
+            /**
+             * Format: int64
+             * @description The number of executions that succeeded after a retry.
+             */
+            saved_by_retries: number;
+            /**
+             * Format: double
+             * @description Successes divided by successes plus permanent failures, from 0 to 1; null if there are neither.
+             */
+            success_rate: number | null;
+        };
+        /** @description The number of occurrences per status. */
+        FireTotals: {
+            /** Format: int64 */
+            delayed_by_overlap: number;
+            /** Format: int64 */
+            late: number;
+            /** Format: int64 */
+            missed: number;
+            /** Format: int64 */
+            on_time: number;
+            /** Format: int64 */
+            pending: number;
+            /** Format: int64 */
+            skipped: number;
+            /** Format: int64 */
+            unexpected: number;
+        };
+        /** @description Upcoming fires. */
+        Fires: {
+            /** @description The fire times, in order. */
+            fires: string[];
+            /** @description The same times in that time zone. */
+            occurrences: components["schemas"]["Occurrence"][];
+            /** @description The task's IANA time zone. */
+            timezone: string;
+        };
+        /** @description A test case that was flaky at least once. */
+        FlakyTest: {
+            /** @description How often it failed in the end. */
+            failed: number;
+            /** @description How often it failed and then passed. */
+            flaky: number;
+            /**
+             * Format: uuid
+             * @description The execution in which it was last flaky.
+             */
+            last_execution_id: string;
+            /** @description The scheduled time of that execution, or of its run. */
+            last_flaky_at: string;
+            /** @description Why it failed there. */
+            message: string | null;
+            /** @description `classname::name` from the report. */
+            name: string;
+            /** @description The number of executions, steps and matrix items that ran it. */
+            results: number;
+        };
+        /** @description The flaky test cases of a task's latest executions. */
+        FlakyTests: {
+            /** @description The number of executions with test results that were read. */
+            executions: number;
+            /** @description The flakiest cases, in descending order. */
+            items: components["schemas"]["FlakyTest"][];
+            /** @description Why the results may be incomplete. */
+            problems: string[];
+            /** @description The number of all flaky cases, including those beyond `limit`. */
+            total: number;
+        };
+        /**
+         * @description What happens to a local time that a clock change repeats.
+         * @enum {string}
+         */
+        Fold: "cron" | "first" | "second" | "both";
+        /**
+         * @deprecated
+         * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+         */
+        FormerCompletion: {
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            error?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            failed_items?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            failure?: {
+                /**
+                 * @deprecated
+                 * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+                 */
+                class?: unknown;
+                /**
+                 * @deprecated
+                 * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+                 */
+                code?: unknown;
+            };
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            lease_token?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            outcome?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            result?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            retry_after?: unknown;
+        };
+        /**
+         * @description What happens to a local time that a clock change skips.
+         * @enum {string}
+         */
+        Gap: "cron" | "skip" | "shift";
+        /** @description A node's health. */
+        Health: {
+            /** @description `ok` or `ready`. */
+            status: string;
+        };
+        /** @description A heartbeat. */
+        Heartbeat: {
+            /** @description The lease token. */
+            lease_token: string;
+        };
+        /** @description An attempt held by a worker. */
+        Held: {
+            /** @description The execution. */
+            execution_id: string;
+            /** @description The task. */
+            task_id: string;
+        };
+        /** @description An execution that holds, or waits for, a share of a pool or limit. */
+        Holder: {
+            /**
+             * Format: uuid
+             * @description The execution.
+             */
+            execution_id: string;
+            /**
+             * Format: int32
+             * @description The size of the share.
+             */
+            share: number;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+        };
+        /** @description A URL at which another system publishes events with its webhooks. */
+        Hook: {
+            /**
+             * Format: int64
+             * @description How many events it has published.
+             */
+            deliveries: number;
+            /** @description The name of the published event. `{type}` in it stands for the sender's event type. */
+            event: string;
+            /** @description When it published the latest. */
+            last_delivery_at: string | null;
+            /** @description The name, from the path. */
+            name: string;
+            /** @description Why the hook cannot accept deliveries; null if it can. */
+            problem: string | null;
+            /** @description `***`, or the reference `{{secrets.NAME}}`; null for `none`. */
+            secret: string | null;
+            /** @description The sender's event types that are published; all if empty. */
+            types: string[];
+            /** @description When it was last changed. */
+            updated_at: string;
+            /** @description Who changed it. */
+            updated_by: string;
+            /** @description The URL for the sender. It is a credential, so it is null unless the caller may change hooks. */
+            url: string | null;
+            /** @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` or `none`. */
+            verify: string;
+            /**
+             * Format: int32
+             * @description Counts its changes, from 1.
+             */
+            version: number;
+        };
+        /** @description The definition of a hook. */
+        HookDefinition: {
+            /**
+             * @description The name of the published event. `{type}` in it stands for the sender's event type.
+             * @example github.{type}
+             */
+            event: string;
+            /** @description The secret that the sender has, or `{{secrets.NAME}}`. If omitted or `***`, the stored one is kept. */
+            secret?: string | null;
+            /** @description The sender's event types to publish; others are ignored. If empty, all except GitHub's `ping`. */
+            types?: string[];
+            /**
+             * @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` (Standard Webhooks), or
+             *     `none` for the URL alone.
+             * @example github
+             */
+            verify: string;
+        };
+        /** @description The result of a delivery to a hook. */
+        HookDelivery: {
+            /** @description An explanation, for the sender's log. */
+            detail: string;
+            event: components["schemas"]["Published"] | null;
+            /**
+             * Format: uuid
+             * @description The id of the event; for a duplicate, that of the first delivery.
+             */
+            event_id: string | null;
+            /** @description JSON Pointers to the parts of the body that the payload has; null unless the body was reduced. */
+            kept: string[] | null;
+            /** @description `published`, `duplicate` or `ignored`. */
+            status: string;
+        };
+        /** @description Calls a URL. */
+        HttpAction: {
+            /**
+             * @description Any JSON; no body is sent if it is null. A string is sent verbatim if the `Content-Type` header is
+             *     not JSON.
+             */
+            body?: unknown;
+            /** @description What ends an attempt. Default: `response`. */
+            completion?: components["schemas"]["Completion"] | components["schemas"]["FormerCompletion"];
+            /** @description Headers to send in addition to the scheduler's own. */
+            headers?: {
+                [key: string]: string;
+            };
+            /**
+             * @description With the completion `callback`: the attempt times out if the target sends no heartbeat or progress
+             *     for this long. Default: the attempt's timeout.
+             * @example 1m
+             */
+            heartbeat_timeout?: string | null;
+            /** @description The HTTP method. Default: `POST`. */
+            method?: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "http";
+            /**
+             * @description An absolute http or https URL.
+             * @example https://runner.example/suites/7
+             */
+            url: string;
+        };
+        /**
+         * @description What happens to an execution whose host is offline, drained or unknown.
+         * @enum {string}
+         */
+        IfOffline: "wait" | "skip" | "fail";
+        /**
+         * @description What to do with a time that has already passed.
+         * @enum {string}
+         */
+        IfPast: "refuse" | "run";
+        /**
+         * @description When a container's image is downloaded.
+         * @enum {string}
+         */
+        ImagePull: "missing" | "always" | "never";
+        /** @description An incident that is not resolved. */
+        Incident: {
+            /** @description Who acknowledged it, if anyone. */
+            acknowledged_by: string | null;
+            /** @description When the acknowledgement expires; null if it lasts until the incident is resolved. */
+            acknowledged_until: string | null;
+            /**
+             * Format: int32
+             * @description How often the problem has occurred.
+             */
+            count: number;
+            /**
+             * Format: int32
+             * @description The last escalation step that it has reached; 0 if none.
+             */
+            escalation_step: number;
+            /**
+             * @description The type of its latest event.
+             * @example TaskFailed
+             */
+            event: string;
+            /** @description The execution of its latest event. */
+            execution_id: string | null;
+            /**
+             * @description `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent` or `unreachable`.
+             * @example failure
+             */
+            kind: string;
+            /**
+             * Format: int64
+             * @description Its number within the notification.
+             */
+            number: number;
+            /** @description The reason of its latest event; may be empty. */
+            reason: string;
+            /** @description When it was first reported; null if it has not been, for example below `after_failures`. */
+            reported_at: string | null;
+            /** @description When the problem began. */
+            since: string;
+            /**
+             * @description `open` or `acknowledged`.
+             * @example open
+             */
+            state: string;
+            /** @description The name of the task, alert rule, breaker target, queue, agent or notification. */
+            subject: string;
+            /** @description The task, if it is about one. */
+            task_id: string | null;
+        };
+        /** @description What happened to a task at a given time, and why. */
+        Instant: {
+            /** @description The time. */
+            at: string;
+            /** @description The execution that was created or skipped. */
+            execution_id: string | null;
+            /** @description The execution's status. */
+            execution_status: string | null;
+            /** @description A human-readable explanation. */
+            explanation: string;
+            /**
+             * Format: int64
+             * @description Milliseconds from the scheduled time to that timestamp, if the occurrence fired.
+             */
+            lateness_ms: number | null;
+            /** @description The local time. */
+            local: string;
+            /**
+             * Format: int64
+             * @description The index of the log entry that settled the occurrence.
+             */
+            log_index: number | null;
+            /** @description The original time of an occurrence that was manually moved to this time. */
+            moved_from: string | null;
+            /** @description A reason code, if there is one. */
+            reason: string | null;
+            /** @description The leader's timestamp on the log entry that settled the occurrence. */
+            settled_at: string | null;
+            /**
+             * @description `on_time`, `late`, `delayed_by_overlap`, `skipped`, `missed`, `pending`, `unexpected`, or
+             *     `not_an_instant` if the task has no occurrence at this time.
+             */
+            status: string;
+        };
+        /** @description At a fixed interval, counted from an anchor. */
+        IntervalTrigger: {
+            /** @description Any one time of the series. Default: the task's creation time. */
+            anchor?: string | null;
+            /**
+             * @description A duration of at least a second.
+             * @example 15m
+             */
+            every: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "interval";
+        };
+        /** @description A join token, without its secret. */
+        JoinToken: {
+            /** @description When it expires. */
+            expires_at: string;
+            /** @description Its public identifier. */
+            id: string;
+            /** @description The labels of the agents that join with it. */
+            labels: {
+                [key: string]: string;
+            };
+            /**
+             * Format: int32
+             * @description How many more agents may join with it.
+             */
+            uses: number;
+        };
+        /** @description A registered agent. */
+        JoinedAgent: {
+            /** @description Its name. */
+            name: string;
+            /** @description The tenant of its join token. */
+            tenant: string;
+        };
+        /**
+         * @description The kind of work that a task does.
+         * @enum {string}
+         */
+        Kind: "test_execution" | "maintenance" | "report" | "alert" | "generic";
+        /** @description The execution of a task that ended last. */
+        LastExecution: {
+            /** @description The end time. */
+            finished_at: string;
+            /**
+             * Format: uuid
+             * @description The execution's id.
+             */
+            id: string;
+            /** @description The scheduled time. */
+            scheduled_at: string;
+            /** @description The outcome. */
+            status: components["schemas"]["Status"];
+        };
+        /** @description The response to a heartbeat. */
+        LeaseExtension: {
+            /** @description Whether the attempt was cancelled and should stop. */
+            cancel: boolean;
+            /**
+             * Format: int64
+             * @description The lease duration in milliseconds from when the heartbeat was sent.
+             */
+            lease_ms: number;
+            /** @description When the lease now expires, by the cluster's clock. */
+            lease_until: string;
+        };
+        /** @description A worker's request to lease executions from a queue. */
+        LeaseRequest: {
+            /** @description How long the lease lasts after each heartbeat, 1s to 1h. Default: `1m`. */
+            lease?: string | null;
+            /**
+             * Format: int32
+             * @description Maximum number of executions, 1 to 100. Default: 1.
+             */
+            max?: number | null;
+            /**
+             * @description How long to wait if the queue is empty, up to `1m`. Default: no waiting.
+             * @example 20s
+             */
+            wait?: string | null;
+            /**
+             * @description The worker's name, shown in attempts.
+             * @example runner-7
+             */
+            worker: string;
+        };
+        /** @description An execution leased to a worker. */
+        Leased: components["schemas"]["Execution"] & {
+            /**
+             * Format: int64
+             * @description The lease duration in milliseconds from the time of this response, for workers that do not trust their
+             *     clock.
+             */
+            lease_ms: number;
+            /** @description Proves that the worker holds the attempt. Send it with every request about the attempt. */
+            lease_token: string;
+            /** @description When the lease expires without a heartbeat, by the cluster's clock. */
+            lease_until: string;
+            /** @description The task's payload for the worker. */
+            payload: unknown;
+            /** @description The attempt's W3C trace context, to use as the parent of the worker's spans. */
+            traceparent: string;
+        };
+        /** @description A legal hold. */
+        LegalHold: {
+            /** @description The name, from the path. */
+            name: string;
+            /** @description When the hold was placed. */
+            placed_at: string;
+            /** @description Who placed the hold. */
+            placed_by: string;
+            /** @description A human-readable reason. */
+            reason: string;
+            /**
+             * Format: uuid
+             * @description The task whose history is retained; null if the hold covers the whole tenant.
+             */
+            task_id: string | null;
+            /** @description The task's name, if it still exists. */
+            task_name: string | null;
+        };
+        /** @description A limit on the concurrency and rate of executions for a label, a queue or the whole tenant. */
+        Limit: {
+            /** @description The kind of limit, from the path. */
+            kind: components["schemas"]["LimitKind"];
+            /**
+             * Format: int32
+             * @description Maximum concurrent executions; 1000000 if only a rate was set.
+             * @example 5
+             */
+            max_concurrent: number;
+            /**
+             * @description The label (`name=value`), queue or tenant, from the path.
+             * @example team=qa
+             */
+            name: string;
+            /**
+             * @description How many attempts may start within any period; absent without a rate.
+             * @example 100/s
+             */
+            rate?: string | null;
+            /**
+             * Format: int64
+             * @description The number of running executions.
+             */
+            running: number;
+            /** @description The running executions; at most 100 are listed. */
+            running_by: components["schemas"]["Holder"][];
+            /** @description Time of the last change. */
+            updated_at: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each change.
+             */
+            version: number;
+            /** @description The number of waiting executions that the limit applies to. */
+            waiting: number;
+            /** @description The waiting executions in queue order; at most 100 are listed. */
+            waiting_by: components["schemas"]["Holder"][];
+        };
+        /** @description The concurrency and the rate of a limit. A request needs at least one of them. */
+        LimitCapacity: {
+            /**
+             * Format: int32
+             * @description Maximum concurrent executions. Default with a `rate`: 1000000.
+             * @example 5
+             */
+            max_concurrent?: number;
+            /**
+             * @description How many attempts may start within any period, such as `100/s` or `5/10m`.
+             * @example 100/s
+             */
+            rate?: string | null;
+        };
+        /**
+         * @description What a limit applies to.
+         * @enum {string}
+         */
+        LimitKind: "label" | "queue" | "tenant";
+        /** @description A program's resource limits; null means the node's default. */
+        Limits: {
+            /** @description CPU time. */
+            cpu_time?: string | null;
+            /**
+             * Format: int64
+             * @description Memory in bytes, for all its processes together.
+             */
+            memory?: number | null;
+            /**
+             * Format: int64
+             * @description Open file descriptors.
+             */
+            open_files?: number | null;
+            /**
+             * Format: int64
+             * @description Bytes of output that are stored, at most `execution.output_bytes_max`.
+             */
+            output?: number | null;
+            /**
+             * Format: int64
+             * @description Concurrent processes and threads of its user, including those of other attempts. Has no effect for
+             *     root.
+             */
+            processes?: number | null;
+        };
+        /** @description A page of a list. */
+        List_Agent: {
+            /** @description The items on this page. */
+            items: {
+                /** @description Those of its attempts that belong to the caller's tenant. */
+                attempts: components["schemas"]["AgentAttempt"][];
+                /** @description When it last went online or offline. */
+                changed_at: string;
+                /** @description Its condition. */
+                condition: components["schemas"]["AgentCondition"];
+                /** @description What it reports about itself. Facts never make a selector match. */
+                facts: {
+                    [key: string]: string;
+                };
+                /** @description Whether it makes HTTP calls. */
+                http: boolean;
+                /** @description The container images that it allows. */
+                images: string[];
+                /** @description When it joined. */
+                joined_at: string;
+                /** @description Its labels, which `hosts.match` selects. */
+                labels: {
+                    [key: string]: string;
+                };
+                /** @description Its name; `node-ID` for a node. */
+                name: string;
+                /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
+                node: boolean;
+                /** @description Whether the leader receives its heartbeats, whatever its condition. */
+                online: boolean;
+                /** @description The programs that it allows; null for any. */
+                programs: string[] | null;
+                /**
+                 * Format: int32
+                 * @description The number of attempts that it holds.
+                 */
+                running: number;
+                /**
+                 * Format: int32
+                 * @description Maximum concurrent attempts; 0 while it is stopped.
+                 */
+                slots: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_AgentInput: {
+            /** @description The items on this page. */
+            items: {
+                /** @description Whether it is executable. */
+                executable: boolean;
+                /** @description Whether the program starts without it if it is unavailable. */
+                optional: boolean;
+                /** @description Its path below `ESCAPEMENT_ARTIFACTS`. */
+                path: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Alert: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description The minimum number of executions for the rule to apply.
+                 */
+                at_least: number;
+                /** @description The monitored metric. */
+                figure: string;
+                /** @description The threshold; null if the rule alerts on unusual values. */
+                limit: unknown;
+                /** @description The name. */
+                name: string;
+                /** @description The evaluation window. */
+                over: string;
+                /** @description The monitored queue, if any. */
+                queue: string | null;
+                /** @description The active alerts. */
+                raised: components["schemas"]["RaisedAlert"][];
+                /**
+                 * Format: int32
+                 * @description The multiple of the usual spread that counts as unusual.
+                 */
+                spreads: number;
+                tasks: components["schemas"]["TaskScope"];
+                /** @description Time of the last change. */
+                updated_at: string;
+                /** @description The subject that made the last change. */
+                updated_by: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each change.
+                 */
+                version: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_ApiKey: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The operation ids to which it is limited. */
+                calls: string[];
+                /** @description When the key was created. */
+                created_at: string;
+                /** @description Who created the key. */
+                created_by: string;
+                /** @description When the key expires; null if it is valid until revoked. */
+                expires_at: string | null;
+                /** @description The host labels to which it is limited; omitted if there are none. */
+                host_labels?: {
+                    [key: string]: string;
+                };
+                /** @description The labels to which it is limited. */
+                labels: {
+                    [key: string]: string;
+                };
+                /** @description When the key was last used, to the hour. */
+                last_used_at: string | null;
+                /** @description The name. */
+                name: string;
+                /** @description The queues to which it is limited. */
+                queues: string[];
+                /** @description The key's roles. */
+                roles: string[];
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Approval: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The artifacts of the steps before it, ordered by step, item and path. */
+                artifacts: components["schemas"]["ApprovalArtifact"][];
+                /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
+                digest: string;
+                /** @description The digests that `digest` is computed from. */
+                digests: components["schemas"]["ApprovalDigests"];
+                /** @description When it times out; null if it waits indefinitely. */
+                expires_at: string | null;
+                /**
+                 * Format: uuid
+                 * @description The step's execution.
+                 */
+                id: string;
+                /** @description The steps that run only if it is granted. */
+                later_steps: string[];
+                /** @description Whether the requesters may not approve. */
+                not_requester: boolean;
+                /** @description The run's parameters. */
+                parameters: {
+                    [key: string]: unknown;
+                };
+                /** @description When it began to wait. */
+                requested_at: string;
+                /** @description Who started or retried the run. */
+                requesters: string[];
+                /** @description The role that the approver needs; null if anyone who may operate the task decides. */
+                role: string | null;
+                /**
+                 * Format: uuid
+                 * @description Its run.
+                 */
+                run_id: string;
+                /** @description The step's name. */
+                step: string;
+                /**
+                 * Format: uuid
+                 * @description The workflow's task.
+                 */
+                task_id: string;
+                /** @description The task's name in the definition that the run uses. */
+                task_name: string;
+                /**
+                 * Format: int32
+                 * @description The version of that definition.
+                 */
+                task_version: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Artifact: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description The attempt that kept it, from 1.
+                 */
+                attempt: number;
+                /**
+                 * Format: int64
+                 * @description Its size.
+                 */
+                bytes: number;
+                /** @description Whether it is executable. */
+                executable: boolean;
+                /**
+                 * Format: uuid
+                 * @description The execution that kept it. In the list of a workflow, this is the step's execution.
+                 */
+                execution_id: string;
+                /**
+                 * Format: int32
+                 * @description The position of the item in the step's matrix, from 0; null without a matrix.
+                 */
+                item: number | null;
+                /** @description Whether it is a test report that matched the action's `junit`. */
+                junit: boolean;
+                /** @description Whether that is the execution's latest attempt, whose artifacts later steps get. */
+                latest: boolean;
+                /**
+                 * @description Its path below the program's working directory.
+                 * @example dist/app.tar.gz
+                 */
+                path: string;
+                /** @description The SHA-256 digest of its content, in hexadecimal. */
+                sha256: string;
+                /** @description The name of the step; null outside a workflow. */
+                step: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Backfill: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description Maximum concurrent executions.
+                 */
+                concurrency: number;
+                /** @description The first occurrence. */
+                from: string;
+                /** @description The backfill's id. */
+                id: string;
+                /**
+                 * Format: int32
+                 * @description The number of occurrences not yet started.
+                 */
+                left: number;
+                /**
+                 * Format: int32
+                 * @description The number of unfinished executions.
+                 */
+                open: number;
+                /** @description When the backfill was requested. */
+                started_at: string;
+                /** @description The task that is run. */
+                task_id: string;
+                /** @description The last occurrence. */
+                to: string;
+                /**
+                 * Format: int32
+                 * @description The number of occurrences.
+                 */
+                total: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Breaker: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When the state last changed; null if it never did. */
+                changed_at: string | null;
+                /**
+                 * Format: int32
+                 * @description Failed attempts since the last success.
+                 */
+                failures: number;
+                /**
+                 * @description Its target, from the path: `http:` and a host, `process:` and a program, `container:` and an
+                 *     image, `queue:` and a queue, or
+                 *     `builtin`.
+                 * @example http:runner.example
+                 */
+                key: string;
+                /** @description When a probe attempt is allowed; null unless the breaker opened automatically. */
+                open_until: string | null;
+                /**
+                 * Format: uuid
+                 * @description The execution whose attempt is probing the target.
+                 */
+                probe: string | null;
+                /** @description The breaker's state. */
+                state: components["schemas"]["BreakerState"];
+                /** @description The number of waiting executions that call the target. */
+                waiting: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Calendar: {
+            /** @description The items on this page. */
+            items: (components["schemas"]["CalendarDefinition"] & {
+                /**
+                 * @description The name, from the path.
+                 * @example de-holidays
+                 */
+                name: string;
+                /**
+                 * Format: int64
+                 * @description Number of tasks that reference it.
+                 */
+                tasks: number;
+                /** @description Time of the last change. */
+                updated_at: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each change.
+                 */
+                version: number;
+            })[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_ChangedOccurrence: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The scheduled time. */
+                at: string;
+                /** @description `skip` or `move`. */
+                do: string;
+                /** @description Whether it was moved to an earlier time and has already run. */
+                done: boolean;
+                /** @description The new time. */
+                to: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_DisabledUser: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When the user was disabled. */
+                disabled_at: string;
+                /** @description Who disabled the user. */
+                disabled_by: string;
+                /** @description The `sub` of their tokens. */
+                subject: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Event: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The subject that caused the event. */
+                actor: string;
+                /** @description The leader's timestamp. */
+                at: string;
+                /**
+                 * Format: int32
+                 * @description Milliseconds by which the leader's clock was ahead of most nodes', negative if behind; absent if no
+                 *     offset was known.
+                 */
+                clock_ahead_ms?: number | null;
+                /** @description The request or execution that the event originates from. */
+                correlation_id: string;
+                /** @description The event's data. */
+                data: unknown;
+                /** @description The event's hash, in hexadecimal. */
+                hash: string;
+                /**
+                 * Format: int64
+                 * @description The index of the log entry that produced the event.
+                 */
+                log_index: number;
+                /** @description The hash of the previous event. */
+                previous_hash: string;
+                /**
+                 * Format: int64
+                 * @description The position in the tenant's hash chain, from 1.
+                 */
+                seq: number;
+                /** @description The tenant. */
+                tenant: string;
+                /** @description The event type. */
+                type: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Execution: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description The number of its latest attempt; 0 before the first.
+                 */
+                attempt: number;
+                /** @description Its latest attempts, oldest first. */
+                attempts: components["schemas"]["Attempt"][];
+                /**
+                 * Format: int32
+                 * @description Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it
+                 *     fired that much earlier. Negative if later; null if no offset was known.
+                 */
+                clock_ahead_ms: number | null;
+                /** @description The request that the execution originates from. */
+                correlation_id: string;
+                /** @description Why its last attempt failed. */
+                error: string | null;
+                /** @description The end time. */
+                finished_at: string | null;
+                /**
+                 * @description When the leader timestamped the fire to propose it. The commit follows after the commit latency
+                 *     (metric `escapement_commit_latency_seconds`). Null if the execution was skipped. For a lent occurrence it
+                 *     is the start on the host, or null if that is unknown.
+                 */
+                fired_at: string | null;
+                /** @description Its host: the one that a run on each host gave it, or else the agent of its latest attempt. */
+                host?: string | null;
+                /**
+                 * Format: uuid
+                 * @description The execution's id, which its target also receives as `Idempotency-Key`.
+                 */
+                id: string;
+                /** @description Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists. */
+                is_workflow: boolean;
+                /**
+                 * Format: int64
+                 * @description Milliseconds from `scheduled_at` to `fired_at`. The leader's metric `escapement_lateness_seconds`
+                 *     measures up to the commit instead.
+                 */
+                lateness_ms: number | null;
+                /**
+                 * Format: int64
+                 * @description The index of the log entry that created the execution.
+                 */
+                log_index: number;
+                /** @description Its item of the step's matrix, with one value of each axis. */
+                matrix: Record<string, unknown> | null;
+                /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
+                parameters: Record<string, unknown> | null;
+                /**
+                 * Format: int32
+                 * @description The priority, from 0 (lowest) to 9; null once the execution has ended.
+                 */
+                priority: number | null;
+                progress: components["schemas"]["Progress"] | null;
+                /** @description Why the execution waited for an earlier one, or was skipped, cancelled, lost or abandoned. */
+                reason: string | null;
+                /** @description The result. */
+                result: unknown;
+                /** @description The items last reported as failed. They are passed to the next attempt. */
+                retry_items: unknown[] | null;
+                /**
+                 * Format: int32
+                 * @description The attempt of its workflow's run to which the step belongs, from 1.
+                 */
+                round: number | null;
+                /**
+                 * Format: uuid
+                 * @description The run that the execution belongs to: its own id, unless it follows other executions in their run.
+                 */
+                run_id: string;
+                /** @description The scheduled time. */
+                scheduled_at: string;
+                /** @description When its first attempt was granted. */
+                started_at: string | null;
+                /** @description The status. */
+                status: components["schemas"]["Status"];
+                /** @description The name of its step, if it is a step of a workflow. */
+                step: string | null;
+                /**
+                 * Format: uuid
+                 * @description The task.
+                 */
+                task_id: string;
+                /** @description The task's current name; null if the task was deleted. */
+                task_name: string | null;
+                /**
+                 * Format: int32
+                 * @description The version of the definition that it runs.
+                 */
+                task_version: number;
+                /** @description The tenant. */
+                tenant: string;
+                /** @description The key of the timer that started it, if any. */
+                timer_key?: string | null;
+                /** @description What triggered the execution. */
+                trigger: components["schemas"]["TriggeredBy"];
+                /** @description What the execution is waiting for; null while it runs and once it has ended. */
+                waiting_for: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Hook: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description How many events it has published.
+                 */
+                deliveries: number;
+                /** @description The name of the published event. `{type}` in it stands for the sender's event type. */
+                event: string;
+                /** @description When it published the latest. */
+                last_delivery_at: string | null;
+                /** @description The name, from the path. */
+                name: string;
+                /** @description Why the hook cannot accept deliveries; null if it can. */
+                problem: string | null;
+                /** @description `***`, or the reference `{{secrets.NAME}}`; null for `none`. */
+                secret: string | null;
+                /** @description The sender's event types that are published; all if empty. */
+                types: string[];
+                /** @description When it was last changed. */
+                updated_at: string;
+                /** @description Who changed it. */
+                updated_by: string;
+                /** @description The URL for the sender. It is a credential, so it is null unless the caller may change hooks. */
+                url: string | null;
+                /** @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` or `none`. */
+                verify: string;
+                /**
+                 * Format: int32
+                 * @description Counts its changes, from 1.
+                 */
+                version: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_JoinToken: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When it expires. */
+                expires_at: string;
+                /** @description Its public identifier. */
+                id: string;
+                /** @description The labels of the agents that join with it. */
+                labels: {
+                    [key: string]: string;
+                };
+                /**
+                 * Format: int32
+                 * @description How many more agents may join with it.
+                 */
+                uses: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Leased: {
+            /** @description The items on this page. */
+            items: (components["schemas"]["Execution"] & {
+                /**
+                 * Format: int64
+                 * @description The lease duration in milliseconds from the time of this response, for workers that do not trust their
+                 *     clock.
+                 */
+                lease_ms: number;
+                /** @description Proves that the worker holds the attempt. Send it with every request about the attempt. */
+                lease_token: string;
+                /** @description When the lease expires without a heartbeat, by the cluster's clock. */
+                lease_until: string;
+                /** @description The task's payload for the worker. */
+                payload: unknown;
+                /** @description The attempt's W3C trace context, to use as the parent of the worker's spans. */
+                traceparent: string;
+            })[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_LegalHold: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The name, from the path. */
+                name: string;
+                /** @description When the hold was placed. */
+                placed_at: string;
+                /** @description Who placed the hold. */
+                placed_by: string;
+                /** @description A human-readable reason. */
+                reason: string;
+                /**
+                 * Format: uuid
+                 * @description The task whose history is retained; null if the hold covers the whole tenant.
+                 */
+                task_id: string | null;
+                /** @description The task's name, if it still exists. */
+                task_name: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Limit: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The kind of limit, from the path. */
+                kind: components["schemas"]["LimitKind"];
+                /**
+                 * Format: int32
+                 * @description Maximum concurrent executions; 1000000 if only a rate was set.
+                 * @example 5
+                 */
+                max_concurrent: number;
+                /**
+                 * @description The label (`name=value`), queue or tenant, from the path.
+                 * @example team=qa
+                 */
+                name: string;
+                /**
+                 * @description How many attempts may start within any period; absent without a rate.
+                 * @example 100/s
+                 */
+                rate?: string | null;
+                /**
+                 * Format: int64
+                 * @description The number of running executions.
+                 */
+                running: number;
+                /** @description The running executions; at most 100 are listed. */
+                running_by: components["schemas"]["Holder"][];
+                /** @description Time of the last change. */
+                updated_at: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each change.
+                 */
+                version: number;
+                /** @description The number of waiting executions that the limit applies to. */
+                waiting: number;
+                /** @description The waiting executions in queue order; at most 100 are listed. */
+                waiting_by: components["schemas"]["Holder"][];
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_LogLine: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When it was read. */
+                at: string;
+                /**
+                 * Format: int32
+                 * @description The attempt number.
+                 */
+                attempt: number;
+                /** @description `stdout`, `stderr`, or `system` for messages from the scheduler. */
+                stream: string;
+                /** @description The text. */
+                text: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_MatrixItem: {
+            /** @description The items on this page. */
+            items: {
+                /** @description Why its last attempt failed. */
+                error: string | null;
+                /**
+                 * Format: uuid
+                 * @description Its execution.
+                 */
+                execution_id: string;
+                /** @description The end time. */
+                finished_at: string | null;
+                /** @description Its host, if its step runs on each host or an agent ran its latest attempt. */
+                host?: string | null;
+                /**
+                 * Format: int32
+                 * @description Its position in the matrix, from 0.
+                 */
+                index: number;
+                /** @description Its value of each axis. */
+                matrix: Record<string, unknown> | null;
+                /** @description Why its host was skipped or cancelled, was given up on, or is unreachable. */
+                reason?: string | null;
+                /** @description When it was queued. */
+                started_at: string | null;
+                /** @description That execution's status. */
+                status: components["schemas"]["Status"];
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Monitor: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When the next ping is due, or when the overdue one was. */
+                expected_at: string | null;
+                /** @description How late a ping may be. */
+                grace: string;
+                /**
+                 * Format: uuid
+                 * @description The monitor's task.
+                 */
+                id: string;
+                /** @description The kind of that ping: `start`, `success` or `fail`. */
+                last_ping: string | null;
+                /** @description When the last ping arrived, other than a log message. */
+                last_ping_at: string | null;
+                /** @description The task's name. */
+                name: string;
+                /** @description The time from one ping to the next; null if the task's schedule decides. */
+                period: string | null;
+                /** @description The longest time from a start to its end. */
+                run_limit: string;
+                /**
+                 * Format: int64
+                 * @description The number of runs that have started and not ended.
+                 */
+                running: number;
+                /** @description The name in slug URLs. */
+                slug: string;
+                /**
+                 * @description `new`, `up`, `late`, `down` or `paused`.
+                 * @example up
+                 */
+                state: string;
+                /** @description When it entered that state. */
+                state_since: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Notification: {
+            /** @description The items on this page. */
+            items: {
+                /**
+                 * Format: int32
+                 * @description Consecutive failures of a task before a message is sent.
+                 */
+                after_failures: number;
+                /** @description Calendars. Messages are deferred while one of them blocks the current time. */
+                calendars: string[];
+                channel: components["schemas"]["Channel"];
+                delayed: components["schemas"]["Delayed"] | null;
+                /**
+                 * @description The delivery state of each channel, escalation step and mail recipient. Empty while the cluster's
+                 *     format version is below 17.
+                 */
+                destinations?: components["schemas"]["Destination"][];
+                /** @description Escalation steps, used while a failure is not acknowledged. */
+                escalate: components["schemas"]["Escalation"][];
+                /** @description The event types. */
+                events: string[];
+                /** @description Whether one of its calendars holds messages back now. Null while the cluster's format version is below 17. */
+                in_quiet_hours?: boolean | null;
+                /** @description The open incidents of all kinds, oldest first. Empty while the cluster's format version is below 17. */
+                incidents?: components["schemas"]["Incident"][];
+                last_told: components["schemas"]["Told"] | null;
+                /** @description How long after its scheduled time an execution counts as late. */
+                late_after: string;
+                /**
+                 * @description The name, from the path.
+                 * @example on-call
+                 */
+                name: string;
+                /** @description The failing tasks. */
+                problems: components["schemas"]["FailingTask"][];
+                /** @description The interval between reminders while a task keeps failing. */
+                remind_every: string;
+                tasks: components["schemas"]["TaskScope"];
+                /** @description Time of the last change. */
+                updated_at: string;
+                /** @description The subject that made the last change. */
+                updated_by: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each change.
+                 */
+                version: number;
+                /** @description In responses to a create or update: why messages cannot be delivered, such as a missing mail server. */
+                warnings?: string[];
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Pool: {
+            /** @description The items on this page. */
+            items: (components["schemas"]["PoolCapacity"] & {
+                /**
+                 * Format: int64
+                 * @description The units in use. This can exceed the capacity after the capacity was lowered.
+                 */
+                held: number;
+                /** @description The executions that hold a share; at most 100 are listed. */
+                held_by: components["schemas"]["Holder"][];
+                /**
+                 * @description The name, from the path.
+                 * @example staging
+                 */
+                name: string;
+                /**
+                 * Format: int64
+                 * @description Number of tasks that reference it.
+                 */
+                tasks: number;
+                /** @description Time of the last change. */
+                updated_at: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each change.
+                 */
+                version: number;
+                /** @description The number of executions waiting for a share. */
+                waiting: number;
+                /** @description The waiting executions in queue order; at most 100 are listed. */
+                waiting_by: components["schemas"]["Holder"][];
+            })[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Queue: {
+            /** @description The items on this page. */
+            items: {
+                /** @description Whether the queue is paused and has no running attempts. */
+                drained: boolean;
+                /** @description The name. */
+                name: string;
+                /** @description The sum of `waiting` and `running`. */
+                open: number;
+                /** @description Whether the queue is paused and grants no leases. */
+                paused: boolean;
+                /** @description The number of attempts held by workers. */
+                running: number;
+                /** @description The number of waiting executions. */
+                waiting: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Quota: {
+            /** @description The items on this page. */
+            items: (components["schemas"]["QuotaBounds"] & {
+                /**
+                 * @description The tenant, from the path.
+                 * @example acme
+                 */
+                tenant: string;
+                /** @description The current usage. */
+                used: components["schemas"]["QuotaUse"];
+            })[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_RevokedToken: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When the token expires, if given. */
+                expires_at: string | null;
+                /** @description The token's `jti`. */
+                jti: string;
+                /** @description When it was revoked. */
+                revoked_at: string;
+                /** @description Who revoked the token. */
+                revoked_by: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Secret: {
+            /** @description The items on this page. */
+            items: {
+                allow?: components["schemas"]["SecretScope"] | null;
+                /**
+                 * @description The name, from the path.
+                 * @example runner-token
+                 */
+                name: string;
+                /** @description When the current value was set. */
+                updated_at: string;
+                /** @description Who set the current value. */
+                updated_by: string;
+                /**
+                 * Format: int32
+                 * @description The version: starts at 1 and increases with each new value.
+                 */
+                version: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Task: {
+            /** @description The items on this page. */
+            items: components["schemas"]["Task"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Timer: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When it fires. */
+                at: string;
+                /** @description The id that its execution will have, unless it is replaced or cancelled. */
+                execution_id: string;
+                /** @description When the first of the pending timers that it replaced was set, or else when it was. `max_delay` counts from here. */
+                first_set_at: string;
+                /** @description Its key. */
+                key: string;
+                /** @description The given values of the task's parameters, without defaults. Null if none was given. */
+                parameters?: Record<string, unknown> | null;
+                /** @description Who set it. */
+                set_by: string;
+                /** @description The id of its task. */
+                task_id: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_UndeliveredMessage: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When delivery was abandoned. */
+                abandoned_at: string;
+                /**
+                 * Format: int64
+                 * @description The number of its events.
+                 */
+                count: number;
+                /** @description Its destination. */
+                destination: components["schemas"]["Destination"];
+                /** @description The last error. */
+                error: string;
+                /**
+                 * @description The type of its events.
+                 * @example TaskFailed
+                 */
+                event: string;
+                /**
+                 * Format: int64
+                 * @description Its number, by which it is resent.
+                 */
+                number: number;
+                /** @description Its title. */
+                title: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_UpcomingFire: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The scheduled time. */
+                at: string;
+                /** @description The task's kind. */
+                kind: components["schemas"]["Kind"];
+                /** @description The task's name. */
+                name: string;
+                /**
+                 * Format: uuid
+                 * @description The task.
+                 */
+                task_id: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_Worker: {
+            /** @description The items on this page. */
+            items: {
+                /** @description This tenant's attempts on the worker; at most 1000 are listed. */
+                holds: components["schemas"]["Held"][];
+                /** @description The worker's name, as shown in attempts. */
+                id: string;
+                /** @description Identifies the current start of the node; null for an external worker. */
+                incarnation: string | null;
+                /**
+                 * Format: int64
+                 * @description The node ID; null for an external worker.
+                 */
+                node: number | null;
+                offers: components["schemas"]["Offers"] | null;
+                /** @description The number of attempts that the worker holds. */
+                running: number;
+                /**
+                 * Format: int32
+                 * @description Maximum concurrent attempts; null for an external worker, which leases as many as it requests.
+                 */
+                slots: number | null;
+                /** @description `ready`, `draining` or `lost`. */
+                state: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description The number of upcoming fires per time step. */
+        LoadForecast: {
+            /** @description Whether no task was omitted. */
+            complete: boolean;
+            /** @description The fires of each step, in order. */
+            counts: number[];
+            /** @description The start of the first step. The part that has already passed is not counted. */
+            from: string;
+            /**
+             * Format: int64
+             * @description The number of active tasks omitted because the limit on evaluated occurrences was reached. The largest
+             *     groups with the same schedule are counted first.
+             */
+            left_out: number;
+            peak: components["schemas"]["LoadPeak"] | null;
+            /** @description The length of a step. */
+            step: string;
+            /**
+             * Format: int64
+             * @description The number of active tasks counted.
+             */
+            tasks: number;
+            /** @description The tenants that have upcoming fires. */
+            tenants: components["schemas"]["TenantForecast"][];
+            /** @description The end of the last step. */
+            to: string;
+            /**
+             * Format: int64
+             * @description The total number of fires counted.
+             */
+            total: number;
+        };
+        /** @description The step with the most fires. */
+        LoadPeak: {
+            /** @description The start time. */
+            at: string;
+            /**
+             * Format: int64
+             * @description The number of fires.
+             */
+            fires: number;
+        };
+        /** @description One piece of an attempt's output. */
+        LogLine: {
+            /** @description When it was read. */
+            at: string;
+            /**
+             * Format: int32
+             * @description The attempt number.
+             */
+            attempt: number;
+            /** @description `stdout`, `stderr`, or `system` for messages from the scheduler. */
+            stream: string;
+            /** @description The text. */
+            text: string;
+        };
+        /** @description Only when started manually. */
+        ManualTrigger: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "manual";
+        };
+        /** @description A master key and its use. */
+        MasterKey: {
+            /**
+             * Format: int64
+             * @description Notification channels of all tenants that are encrypted with it.
+             */
+            channels: number;
+            /** @description Whether the responding node encrypts new values with it. */
+            current: boolean;
+            /**
+             * @description Identifies the key without revealing it.
+             * @example 3fa85f64
+             */
+            id: string;
+            /** @description The members that responded and do not have it. */
+            missing_on: number[];
+            /**
+             * Format: int64
+             * @description Secrets and hooks of all tenants that are encrypted with it.
+             */
+            secrets: number;
+        };
+        /** @description The result of a master key rotation. */
+        MasterKeyRotation: {
+            /**
+             * Format: int64
+             * @description Notification channels that this request re-encrypted.
+             */
+            channels: number;
+            /**
+             * @description The identifier of the current master key.
+             * @example 3fa85f64
+             */
+            master_key: string;
+            /** @description The identifiers of the other master keys that the node has loaded. They only decrypt. */
+            other_keys: string[];
+            /**
+             * Format: int64
+             * @description Values that are still not encrypted with the current key. Keep the old keys unless this is 0.
+             */
+            remaining: number;
+            /**
+             * Format: int64
+             * @description Secrets and hooks that this request re-encrypted.
+             */
+            secrets: number;
+            /** @description Up to 100 of the remaining values that cannot be decrypted. */
+            undecryptable: components["schemas"]["Undecryptable"][];
+        };
+        /** @description One item of a matrix. */
+        MatrixItem: {
+            /** @description Why its last attempt failed. */
+            error: string | null;
+            /**
+             * Format: uuid
+             * @description Its execution.
+             */
+            execution_id: string;
+            /** @description The end time. */
+            finished_at: string | null;
+            /** @description Its host, if its step runs on each host or an agent ran its latest attempt. */
+            host?: string | null;
+            /**
+             * Format: int32
+             * @description Its position in the matrix, from 0.
+             */
+            index: number;
+            /** @description Its value of each axis. */
+            matrix: Record<string, unknown> | null;
+            /** @description Why its host was skipped or cancelled, was given up on, or is unreachable. */
+            reason?: string | null;
+            /** @description When it was queued. */
+            started_at: string | null;
+            /** @description That execution's status. */
+            status: components["schemas"]["Status"];
+        };
+        /** @description The items of a step's matrix. */
+        MatrixProgress: {
+            /** @description The number of started items with each status that occurs. */
+            counts: {
+                [key: string]: number;
+            };
+            /** @description The first 100 started items. */
+            items: components["schemas"]["MatrixItem"][];
+            /** @description The `cursor` with which `GET /api/runs/{id}/steps/{step}/items` continues; null if there are no more. */
+            next_cursor: string | null;
+            /** @description The number of items that wait for `max_parallel` or their batch, or that a cancellation prevented. */
+            not_started: number;
+            /**
+             * Format: int32
+             * @description The number of items; null while a retried run has not reached the step.
+             */
+            total: number | null;
+        };
+        /** @description What happens to occurrences that were not fired in time. */
+        Misfire: {
+            /**
+             * @description A fire up to this long after its scheduled time, plus jitter, counts as late rather than missed.
+             *     Default: `1m`.
+             */
+            grace?: string;
+            /** @description Which missed occurrences are run. */
+            policy?: components["schemas"]["MisfirePolicy"];
+            /**
+             * @description A missed occurrence older than this, plus jitter, is never run. Default: 366 days with
+             *     `run_latest`, one hour otherwise.
+             * @example 1h
+             */
+            window?: string;
+        };
+        /**
+         * @description Which missed occurrences are run.
+         * @enum {string}
+         */
+        MisfirePolicy: "skip" | "run_latest" | "run_all";
+        /** @description The state of a job that runs elsewhere and reports by pings. */
+        Monitor: {
+            /** @description When the next ping is due, or when the overdue one was. */
+            expected_at: string | null;
+            /** @description How late a ping may be. */
+            grace: string;
+            /**
+             * Format: uuid
+             * @description The monitor's task.
+             */
+            id: string;
+            /** @description The kind of that ping: `start`, `success` or `fail`. */
+            last_ping: string | null;
+            /** @description When the last ping arrived, other than a log message. */
+            last_ping_at: string | null;
+            /** @description The task's name. */
+            name: string;
+            /** @description The time from one ping to the next; null if the task's schedule decides. */
+            period: string | null;
+            /** @description The longest time from a start to its end. */
+            run_limit: string;
+            /**
+             * Format: int64
+             * @description The number of runs that have started and not ended.
+             */
+            running: number;
+            /** @description The name in slug URLs. */
+            slug: string;
+            /**
+             * @description `new`, `up`, `late`, `down` or `paused`.
+             * @example up
+             */
+            state: string;
+            /** @description When it entered that state. */
+            state_since: string;
+        };
+        /** @description A newly created API key. */
+        NewApiKey: components["schemas"]["ApiKey"] & {
+            /**
+             * @description The key itself. It is returned only this once.
+             * @example esc_0123456789abcdef_…
+             */
+            token: string;
+        };
+        /** @description A newly created join token. */
+        NewJoinToken: components["schemas"]["JoinToken"] & {
+            /**
+             * @description The token itself. It is returned only this once.
+             * @example escj.YWNtZQ.0123456789abcdef.…
+             */
+            token: string;
+        };
+        /** @description A node to add. */
+        NewNode: {
+            /**
+             * @description The address of the node's HTTP API.
+             * @example 127.0.0.1:7073
+             */
+            api: string;
+            /**
+             * Format: int64
+             * @description The node ID, which must never have been used before.
+             */
+            id: number;
+            /**
+             * @description The node's address for peer traffic.
+             * @example 127.0.0.1:7173
+             */
+            peer: string;
+        };
+        /** @description One member. */
+        Node: {
+            /** @description Whether the node is reachable from the responding node. */
+            answers: boolean;
+            /** @description The address of the node's HTTP API. */
+            api: string;
+            /**
+             * Format: int64
+             * @description The last log entry that the node is known to have; null if unknown.
+             */
+            applied: number | null;
+            /**
+             * Format: int64
+             * @description How far the node's wall clock is ahead of the members' median, in milliseconds; null if not reported.
+             */
+            clock_offset_ms: number | null;
+            disk: components["schemas"]["Disk"] | null;
+            /** @description Whether the node was drained. This persists across restarts until it is undrained. */
+            drained: boolean;
+            /** @description Whether the node has the full event history, not just the state; null if not reported. */
+            history_complete: boolean | null;
+            /**
+             * Format: int64
+             * @description The node ID.
+             */
+            id: number;
+            /**
+             * Format: int64
+             * @description The number of log entries that the node is behind; null if unknown.
+             */
+            lag: number | null;
+            /** @description The node's address for peer traffic. */
+            peer: string;
+            /** @description `leader`, `follower`, `candidate`, `learner` or `stopped`. */
+            role: string;
+            /** @description The number of attempts on the node, across all tenants. */
+            running: number;
+            /**
+             * @description The version of its program. Absent if the node does not respond or runs 0.1.0.
+             * @example 0.2.0
+             */
+            version?: string;
+            /** @description Whether the node is a voter. */
+            voter: boolean;
+            /**
+             * @description The worker state: `ready`, `draining` (finishing its work and accepting no more), `lost`, or
+             *     `recovering` (fetching lost data from its peers); null if the node is not a worker.
+             * @example ready
+             */
+            work: string | null;
+            /**
+             * @description The version of the node's IANA time zone data; null if not reported.
+             * @example 2025b
+             */
+            zone_data: string | null;
+            /**
+             * @description The source of that data: `the program`, `the system`, or the configured directory; null if not
+             *     reported.
+             * @example the system
+             */
+            zone_data_source: string | null;
+        };
+        /** @description An execution that was not retried. */
+        NotRetried: {
+            /** @description The error code. */
+            code: string;
+            /** @description A human-readable description of the problem. */
+            detail: string;
+            /**
+             * Format: uuid
+             * @description The execution.
+             */
+            execution_id: string;
+            /**
+             * Format: int32
+             * @description The HTTP status that retrying it alone would have returned.
+             */
+            status: number;
+        };
+        /** @description A notification. */
+        Notification: {
+            /**
+             * Format: int32
+             * @description Consecutive failures of a task before a message is sent.
+             */
+            after_failures: number;
+            /** @description Calendars. Messages are deferred while one of them blocks the current time. */
+            calendars: string[];
+            channel: components["schemas"]["Channel"];
+            delayed: components["schemas"]["Delayed"] | null;
+            /**
+             * @description The delivery state of each channel, escalation step and mail recipient. Empty while the cluster's
+             *     format version is below 17.
+             */
+            destinations?: components["schemas"]["Destination"][];
+            /** @description Escalation steps, used while a failure is not acknowledged. */
+            escalate: components["schemas"]["Escalation"][];
+            /** @description The event types. */
+            events: string[];
+            /** @description Whether one of its calendars holds messages back now. Null while the cluster's format version is below 17. */
+            in_quiet_hours?: boolean | null;
+            /** @description The open incidents of all kinds, oldest first. Empty while the cluster's format version is below 17. */
+            incidents?: components["schemas"]["Incident"][];
+            last_told: components["schemas"]["Told"] | null;
+            /** @description How long after its scheduled time an execution counts as late. */
+            late_after: string;
+            /**
+             * @description The name, from the path.
+             * @example on-call
+             */
+            name: string;
+            /** @description The failing tasks. */
+            problems: components["schemas"]["FailingTask"][];
+            /** @description The interval between reminders while a task keeps failing. */
+            remind_every: string;
+            tasks: components["schemas"]["TaskScope"];
+            /** @description Time of the last change. */
+            updated_at: string;
+            /** @description The subject that made the last change. */
+            updated_by: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each change.
+             */
+            version: number;
+            /** @description In responses to a create or update: why messages cannot be delivered, such as a missing mail server. */
+            warnings?: string[];
+        };
+        /** @description The definition of a notification: which events to send, and through which channel. */
+        NotificationDefinition: {
+            /**
+             * Format: int32
+             * @description Consecutive failures of a task before a message is sent. Default: 1.
+             */
+            after_failures?: number | null;
+            /**
+             * @description Calendars. Messages are deferred while one of them blocks the current time.
+             * @example [
+             *       "office-hours"
+             *     ]
+             */
+            calendars?: string[];
+            /** @description Where messages are sent. */
+            channel: components["schemas"]["Channel"];
+            /** @description Escalation steps, used in order while a failure is not acknowledged; at most 5. */
+            escalate?: components["schemas"]["Escalation"][];
+            /**
+             * @description The event types. Default: permanent failures, missed occurrences, recoveries, and alerts that fire or
+             *     resolve; for email, Slack and Teams, also requested approvals.
+             * @example [
+             *       "TaskFailed",
+             *       "TaskRecovered"
+             *     ]
+             */
+            events?: string[] | null;
+            /**
+             * @description How long after its scheduled time an execution counts as late. Default: `1m`.
+             * @example 1m
+             */
+            late_after?: string | null;
+            /**
+             * @description The interval between reminders while a task keeps failing. Default: `1d`.
+             * @example 1d
+             */
+            remind_every?: string | null;
+            tasks?: components["schemas"]["TaskScope"] | null;
+        };
+        /** @description A scheduled time in a task's time zone. */
+        Occurrence: {
+            /** @description The scheduled time. */
+            at: string;
+            /**
+             * @description The local time, with its offset from UTC.
+             * @example 2026-03-29T03:00:00.000+02:00
+             */
+            local: string;
+            /**
+             * @description Any clock change since the previous occurrence, and any manual change to this one.
+             * @example clocks forward 1h on Mar 29 at 02:00
+             */
+            note: string | null;
+        };
+        /** @description A change to one upcoming occurrence of a task. */
+        OccurrenceChange: {
+            /**
+             * @description The occurrence's scheduled time.
+             * @example 2026-12-24T01:00:00Z
+             */
+            at: string;
+            /**
+             * @description `skip` does not run it, `move` runs it at another time, and `restore` runs it as originally
+             *     scheduled.
+             */
+            do: components["schemas"]["Deed"];
+            /** @description The new time; only with `move`. */
+            to?: string | null;
+        };
+        /** @description The change applied to one upcoming occurrence of a task. */
+        OccurrenceOutcome: components["schemas"]["OccurrenceChange"] & {
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+        };
+        /** @description The actions that a worker can run. */
+        Offers: {
+            /** @description Built-in operations. */
+            builtin: boolean;
+            /** @description HTTP calls. */
+            http: boolean;
+            /** @description The allowed programs; null allows any. */
+            programs: string[] | null;
+        };
+        /** @description Once, at a given time. */
+        OnceTrigger: {
+            /** @description The time. A request may give it relative to now, as in `in 30m` or `+30m`. */
+            at: string;
+            /** @description What to do if the time has already passed. Default: `refuse`. */
+            if_past?: components["schemas"]["IfPast"];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "once";
+        };
+        /**
+         * @description A builtin operation of the scheduler.
+         * @enum {string}
+         */
+        Operation: "noop" | "housekeeping" | "backup" | "report";
+        /** @description Consecutive lines of an attempt's output. */
+        OutputReport: {
+            /**
+             * Format: int32
+             * @description The number of the first of these lines in the attempt's output, from 0.
+             */
+            from: number;
+            /** @description The lease token. */
+            lease_token: string;
+            /** @description Up to 1,000 lines. */
+            lines: components["schemas"]["ReportedLine"][];
+        };
+        /**
+         * @description What happens when a task is due while an earlier execution is open.
+         * @enum {string}
+         */
+        Overlap: "skip" | "queue_one" | "queue_all" | "cancel_running" | "allow";
+        /** @description PagerDuty events: a failure triggers an incident, which is resolved when the task recovers. */
+        PagerdutyChannel: {
+            /** @description The service's integration key. */
+            routing_key: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "pagerduty";
+            /** @description The events endpoint. Defaults to PagerDuty's. */
+            url?: string | null;
+        };
+        /** @description An alert that a rule would have raised. */
+        PastAlert: {
+            /**
+             * Format: uuid
+             * @description The affected execution, if any.
+             */
+            execution_id: string | null;
+            /** @description The start time. */
+            from: string;
+            /** @description A human-readable description. */
+            reason: string;
+            /**
+             * Format: uuid
+             * @description The affected task, if any.
+             */
+            task_id: string | null;
+            /** @description The end time. */
+            to: string;
+        };
+        /** @description For how long a task is paused, and why. */
+        Pause: {
+            /** @description A human-readable explanation. */
+            reason?: string | null;
+            /** @description When the task resumes automatically. If omitted, it stays paused until resumed manually. */
+            until?: string | null;
+        };
+        /** @description Limits on the executions of a task that have the same value of a parameter. */
+        PerKey: {
+            /**
+             * Format: int32
+             * @description How many executions with one key may run at once.
+             */
+            max_concurrent?: number | null;
+            /**
+             * @description The parameter whose value is the key.
+             * @example customer
+             */
+            parameter: string;
+            /**
+             * @description How many attempts with one key may start within any period, such as `10/s` or `5/10m`.
+             * @example 10/s
+             */
+            rate?: string | null;
+        };
+        /** @description The ping URL of a job that runs elsewhere. */
+        PingAddress: {
+            /**
+             * @description Call this URL when the job succeeds. Append `/start` when it starts, and `/fail` or its exit code
+             *     otherwise.
+             * @example https://scheduler.example/ping/0190f5a40b7c7d3e8f1a2b3c4d5e6f70a1b2c3d4e5f6a7b8c9d0e1f2
+             */
+            url: string;
+            /**
+             * @description An equivalent URL that ends in a UUID, for Healthchecks clients; null until every node supports it.
+             * @example https://scheduler.example/ping/6c1f0b0e-3d5a-4b7e-9a42-0f8d2c7e5b19
+             */
+            uuid_url: string | null;
+        };
+        /** @description A tenant's ping key. */
+        PingKey: {
+            /** @description The key. It can ping every monitor of the tenant, and create monitors. */
+            ping_key: string;
+            /** @description The start of the tenant's slug URLs. Append `/` and a monitor's slug. */
+            url: string;
+        };
+        /** @description A pool: a limited resource of which each execution holds a share. */
+        Pool: components["schemas"]["PoolCapacity"] & {
+            /**
+             * Format: int64
+             * @description The units in use. This can exceed the capacity after the capacity was lowered.
+             */
+            held: number;
+            /** @description The executions that hold a share; at most 100 are listed. */
+            held_by: components["schemas"]["Holder"][];
+            /**
+             * @description The name, from the path.
+             * @example staging
+             */
+            name: string;
+            /**
+             * Format: int64
+             * @description Number of tasks that reference it.
+             */
+            tasks: number;
+            /** @description Time of the last change. */
+            updated_at: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each change.
+             */
+            version: number;
+            /** @description The number of executions waiting for a share. */
+            waiting: number;
+            /** @description The waiting executions in queue order; at most 100 are listed. */
+            waiting_by: components["schemas"]["Holder"][];
+        };
+        /** @description The capacity of a pool. */
+        PoolCapacity: {
+            /**
+             * Format: int32
+             * @description The number of units.
+             * @example 4
+             */
+            capacity: number;
+            /** @description The executions that hold a share; at most 100 are listed. */
+            held_by?: components["schemas"]["Holder"][];
+            /** @description The waiting executions in queue order; at most 100 are listed. */
+            waiting_by?: components["schemas"]["Holder"][];
+        };
+        /** @description Problem details (RFC 9457). */
+        Problem: {
+            /** @description The machine-readable error code. */
+            code: string;
+            /** @description The id under which the node's log has more details. */
+            correlation_id: string;
+            /** @description What is wrong with this request, and what to do. */
+            detail: string;
+            /** @description The invalid fields. */
+            errors?: components["schemas"]["FieldError"][];
+            /** @description With the code `timer_fired`: the execution of the timer. */
+            execution_id?: string | null;
+            /**
+             * Format: int32
+             * @description The HTTP status.
+             */
+            status: number;
+            /** @description A short summary of the problem type. */
+            title: string;
+            /** @description A URI that identifies the problem type. */
+            type: string;
+        };
+        /** @description Runs a program on a node that allows it. */
+        ProcessAction: {
+            /** @description Its arguments. */
+            args?: string[];
+            /**
+             * @description Glob patterns of the files to keep when the program ends, relative to its working directory. A
+             *     directory that matches is kept with everything in it.
+             * @example [
+             *       "dist/*"
+             *     ]
+             */
+            artifacts?: string[];
+            /**
+             * @description Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`, or
+             *     `~/PATH`. Default: a temporary directory.
+             */
+            directory?: string | null;
+            /** @description Environment variables to set in addition to the scheduler's own. */
+            env?: {
+                [key: string]: string;
+            };
+            /** @description The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory. */
+            junit?: string | null;
+            /** @description Its resource limits. */
+            limits?: components["schemas"]["Limits"];
+            /**
+             * @description Its absolute path.
+             * @example /usr/bin/true
+             */
+            program: string;
+            /** @description Written to its standard input. */
+            stdin?: string | null;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "process";
+            /**
+             * @description The user that it runs as, among those that the node's `execution.process_users` lists for the
+             *     tenant. Default: the first one.
+             */
+            user?: string | null;
+        };
+        /** @description Runs a program with the message on its standard input. */
+        ProgramChannel: {
+            /** @description Its arguments. */
+            args?: string[];
+            /** @description Its absolute path. */
+            program: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "program";
+        };
+        /** @description The progress of an execution. */
+        Progress: {
+            /** @description A progress message. */
+            message: string;
+            /**
+             * Format: int32
+             * @description From 0 to 100.
+             */
+            percent: number;
+        };
+        /** @description An attempt's progress: `percent`, `message` or both. */
+        ProgressReport: {
+            /** @description The lease token. */
+            lease_token: string;
+            /** @description A human-readable explanation. */
+            message?: string | null;
+            /**
+             * Format: int32
+             * @description From 0 to 100.
+             */
+            percent?: number | null;
+        };
+        /** @description An external event that triggers the tasks listening for it. */
+        Publication: {
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            actor?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            at?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            clock_ahead_ms?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            correlation_id?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            data?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            hash?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            log_index?: unknown;
+            /**
+             * @description The event name.
+             * @example build.finished
+             */
+            name?: string;
+            /** @description Any JSON, up to 16 KiB. Filters match against it, and inputs are read from it. */
+            payload?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            previous_hash?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            seq?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            tenant?: unknown;
+            /**
+             * @deprecated
+             * @description Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.
+             */
+            type?: unknown;
+        };
+        /** @description An event that was written to the log. */
+        Published: {
+            /** @description When it was published. */
+            at: string;
+            /**
+             * @description Whether the event was matched against every listening task. If not, the rest follows without another
+             *     request.
+             */
+            complete: boolean;
+            /** @description The first 20 executions created so far. */
+            executions: string[];
+            /**
+             * Format: uuid
+             * @description The event's id.
+             */
+            id: string;
+            /**
+             * Format: int32
+             * @description The number of tasks matched so far. Each got an execution, or a skip by its overlap policy.
+             */
+            matched: number;
+            /** @description The event name. */
+            name: string;
+        };
+        /** @description A queue. */
+        Queue: {
+            /** @description Whether the queue is paused and has no running attempts. */
+            drained: boolean;
+            /** @description The name. */
+            name: string;
+            /** @description The sum of `waiting` and `running`. */
+            open: number;
+            /** @description Whether the queue is paused and grants no leases. */
+            paused: boolean;
+            /** @description The number of attempts held by workers. */
+            running: number;
+            /** @description The number of waiting executions. */
+            waiting: number;
+        };
+        /** @description Waits in a queue until an external worker leases it. */
+        QueueAction: {
+            /** @description Any JSON. */
+            payload?: unknown;
+            /** @description The queue's name. */
+            queue: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "queue";
+        };
+        /** @description Queues the message for external workers, in `payload.message`. */
+        QueueChannel: {
+            /** @description The queue. */
+            queue: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "queue";
+        };
+        /** @description A tenant's quota and usage. */
+        Quota: components["schemas"]["QuotaBounds"] & {
+            /**
+             * @description The tenant, from the path.
+             * @example acme
+             */
+            tenant: string;
+            /** @description The current usage. */
+            used: components["schemas"]["QuotaUse"];
+        };
+        /** @description A tenant's quota. An omitted or null field is unlimited. */
+        QuotaBounds: {
+            /**
+             * Format: int32
+             * @description Maximum executions started per minute. Further ones wait for the next minute.
+             * @example 600
+             */
+            fires_per_minute?: number | null;
+            /**
+             * Format: int32
+             * @description Maximum unfinished executions. Further occurrences are skipped with that reason.
+             * @example 5000
+             */
+            open_executions?: number | null;
+            /**
+             * Format: int64
+             * @description Maximum size of the tenant's events on a node's disk, in bytes. Beyond it, tasks cannot be created
+             *     or changed and events cannot be published.
+             */
+            stored_bytes?: number | null;
+            /**
+             * Format: int32
+             * @description Maximum number of tasks.
+             * @example 1000
+             */
+            tasks?: number | null;
+        };
+        /** @description A tenant's usage. */
+        QuotaUse: {
+            /**
+             * Format: int32
+             * @description Executions started in the current minute; null unless that is limited.
+             */
+            fires_this_minute: number | null;
+            /**
+             * Format: int64
+             * @description The number of unfinished executions.
+             */
+            open_executions: number;
+            /**
+             * Format: int64
+             * @description The size of the tenant's events on the responding node's disk, in bytes.
+             */
+            stored_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of tasks.
+             */
+            tasks: number;
+        };
+        /** @description An active alert. */
+        RaisedAlert: {
+            /** @description The start time. */
+            at: string;
+            /**
+             * Format: uuid
+             * @description The affected execution, if any.
+             */
+            execution_id: string | null;
+            /** @description A human-readable description, with the current value. */
+            reason: string;
+            /**
+             * Format: uuid
+             * @description The affected task, if any.
+             */
+            task_id: string | null;
+            /** @description The task's name. */
+            task_name: string | null;
+        };
+        /** @description The result of a configuration reload. */
+        ReloadedConfiguration: {
+            /**
+             * @description The file.
+             * @example /etc/escapement/cluster.toml
+             */
+            file: string;
+            /**
+             * @description The keys whose new values take effect after a restart.
+             * @example [
+             *       "raft.heartbeat"
+             *     ]
+             */
+            needs_restart: string[];
+            /**
+             * Format: int64
+             * @description The node that reloaded its configuration.
+             */
+            node: number;
+            /**
+             * @description The keys whose new values are now in effect.
+             * @example [
+             *       "telemetry.level"
+             *     ]
+             */
+            taken_over: string[];
+            /** @description Problems with the TLS files that are now in effect. */
+            warnings: string[];
+        };
+        /** @description A request to resend messages. */
+        Replay: {
+            /**
+             * Format: int64
+             * @description Resend everything after the event with this `seq`.
+             */
+            after: number;
+        };
+        /**
+         * @description The failure classes that can be reported.
+         * @enum {string}
+         */
+        ReportedClass: "http_status" | "exit_code" | "signal" | "timeout" | "connection" | "other";
+        /** @description The failure class, as reported by the worker or target. */
+        ReportedFailure: {
+            /** @description The class. */
+            class: components["schemas"]["ReportedClass"];
+            /**
+             * Format: int32
+             * @description The HTTP status, exit code or signal. Required for those classes and not allowed for the others.
+             */
+            code?: number | null;
+        };
+        /** @description One line of a worker's output. */
+        ReportedLine: {
+            /** @description When it was written, in RFC 3339. Default: when the node receives it. */
+            at?: string | null;
+            /** @description Where it was written. */
+            stream: components["schemas"]["ReportedStream"];
+            /** @description The text, without a line break at its end. */
+            text: string;
+        };
+        /**
+         * @description The streams to which a worker can write.
+         * @enum {string}
+         */
+        ReportedStream: "stdout" | "stderr";
+        /** @description How failed attempts are retried. */
+        Retry: {
+            /** @description The delay after the first failure. Default: `1s`. */
+            initial_delay?: string;
+            /**
+             * Format: double
+             * @description The fraction by which a delay may be longer or shorter. Default: `0.2`.
+             */
+            jitter?: number;
+            /**
+             * Format: int32
+             * @description How many attempts may fail in total. Default: `5`.
+             */
+            max_attempts?: number;
+            /** @description The longest delay. Default: `5m`. */
+            max_delay?: string;
+            /**
+             * Format: int32
+             * @description The execution ends as `lost` when this many attempts were lost with their workers. Default: `10`.
+             */
+            max_losses?: number;
+            /**
+             * Format: double
+             * @description The factor by which each delay grows. Default: `2.0`.
+             */
+            multiplier?: number;
+            retry_on?: components["schemas"]["RetryOn"] | null;
+        };
+        /** @description The failure classes that are retried. Any other failure is final. */
+        RetryOn: {
+            /** @description Connections that failed or broke. */
+            connection?: boolean;
+            /**
+             * @description Exit codes of programs: `75`, or `1-5`.
+             * @example [
+             *       "1-5",
+             *       "75"
+             *     ]
+             */
+            exit_codes?: string[];
+            /**
+             * @description HTTP status codes: `429`, `500-599`, or `5xx`.
+             * @example [
+             *       "5xx",
+             *       "429"
+             *     ]
+             */
+            http_status?: string[];
+            /** @description Anything else, such as a program that cannot be started. */
+            other?: boolean;
+            /** @description Programs that were killed by a signal. */
+            signal?: boolean;
+            /** @description Attempts that timed out. */
+            timeout?: boolean;
+        };
+        /** @description A revoked token. */
+        RevokedToken: {
+            /** @description When the token expires, if given. */
+            expires_at: string | null;
+            /** @description The token's `jti`. */
+            jti: string;
+            /** @description When it was revoked. */
+            revoked_at: string;
+            /** @description Who revoked the token. */
+            revoked_by: string;
+        };
+        /** @description At the local times of a recurrence rule (RFC 5545), such as every other Friday. */
+        RruleTrigger: {
+            /** @description How daylight saving time changes are handled. */
+            dst?: components["schemas"]["Dst"];
+            /**
+             * @description The rule, or the iCalendar lines `DTSTART`, `RRULE`, `RDATE` and `EXDATE`.
+             * @example FREQ=WEEKLY;INTERVAL=2;BYDAY=FR
+             */
+            rule: string;
+            /**
+             * @description The local time at which the rule starts, without a UTC offset. It sets the first period and the
+             *     time of day. Default: the rule's `DTSTART`, which is then required.
+             * @example 2027-01-01T09:00:00
+             */
+            start?: string | null;
+            /**
+             * @description An IANA time zone. If it is omitted, the `TZID` of `DTSTART` is used, or else UTC.
+             * @example Europe/Berlin
+             */
+            timezone?: string;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "rrule";
+        };
+        /** @description A run of a workflow or chain: a root execution and all executions that follow from it. */
+        Run: {
+            /** @description When its last execution ended; null while it runs. */
+            finished_at: string | null;
+            /**
+             * Format: uuid
+             * @description The run's id: the `run_id` of all its executions, and the id of the first.
+             */
+            id: string;
+            /** @description When its first execution was queued. */
+            started_at: string | null;
+            /**
+             * @description `running` while any execution is unfinished; then `failed` if a step failed permanently, otherwise
+             *     `cancelled` if a step or the whole run was cancelled, otherwise `succeeded`. `skipped` if the first
+             *     execution was skipped.
+             */
+            status: components["schemas"]["RunStanding"];
+            /**
+             * @description The steps of its workflow, then the tasks of its chain, each in dependency order and including those
+             *     that were not reached.
+             */
+            steps: components["schemas"]["Step"][];
+            /**
+             * Format: uuid
+             * @description The task that started the run.
+             */
+            task_id: string;
+        };
+        /**
+         * @description On how many of the matching hosts an action runs.
+         * @enum {string}
+         */
+        RunOn: "one" | "each";
+        /** @description The body of a manual start. */
+        RunRequest: {
+            /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
+            parameters?: Record<string, unknown> | null;
+        };
+        /** @description Where a run of a workflow continues. */
+        RunRetry: {
+            /** @description The step to repeat, with all that follow it. Without it, the run continues from what failed. */
+            from?: string | null;
+        };
+        /**
+         * @description The status of a run.
+         * @enum {string}
+         */
+        RunStanding: "running" | "succeeded" | "failed" | "cancelled" | "skipped";
+        /** @description A secret, without its value. */
+        Secret: {
+            allow?: components["schemas"]["SecretScope"] | null;
+            /**
+             * @description The name, from the path.
+             * @example runner-token
+             */
+            name: string;
+            /** @description When the current value was set. */
+            updated_at: string;
+            /** @description Who set the current value. */
+            updated_by: string;
+            /**
+             * Format: int32
+             * @description The version: starts at 1 and increases with each new value.
+             */
+            version: number;
+        };
+        /**
+         * @description Who may use a secret: the owners that are listed, and the API keys that are limited to all of the
+         *     labels.
+         */
+        SecretScope: {
+            /**
+             * @description Matched against the label limit of the API key that saves a task, never against the task's own
+             *     labels.
+             * @example {
+             *       "team": "qa"
+             *     }
+             */
+            labels?: {
+                [key: string]: string;
+            };
+            /**
+             * @description Subjects: the `sub` of a token, or `key:NAME` for an API key. At most 64.
+             * @example [
+             *       "ada",
+             *       "key:deploy"
+             *     ]
+             */
+            owners?: string[];
+        };
+        /** @description The value and scope of a secret. */
+        SecretValue: {
+            allow?: components["schemas"]["SecretScope"] | null;
+            /**
+             * @description Any text of at most 49152 bytes; it is never returned. Required unless `allow` changes an existing
+             *     secret.
+             */
+            value?: string;
+        };
+        /** @description A server-sent event, with its fields as text. */
+        ServerSentEvent: {
+            /** @description JSON. */
+            data: string;
+            /** @description The event type. */
+            event?: string | null;
+            /** @description The value to send as `Last-Event-ID` when reconnecting. */
+            id?: string | null;
+        };
+        /** @description A Slack incoming webhook. */
+        SlackChannel: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "slack";
+            /** @description The webhook URL, which is itself a secret. */
+            url: string;
+        };
+        /** @description The 50th, 90th and 99th percentiles, overestimated by at most 1/32, and the maximum, in milliseconds. */
+        Spread: {
+            /** Format: int64 */
+            max: number;
+            /** Format: int64 */
+            p50: number;
+            /** Format: int64 */
+            p90: number;
+            /** Format: int64 */
+            p99: number;
+        };
+        /**
+         * @description Whether a task fires.
+         * @enum {string}
+         */
+        State: "active" | "paused" | "finished";
+        /** @description Execution statistics for a time range. */
+        Statistics: {
+            /**
+             * @description The earliest scheduled time counted (inclusive). If more than 5,000 executions are counted, the
+             *     requested range is widened to whole quarter hours.
+             */
+            from: string;
+            /** @description The length of a step; null unless steps were requested. */
+            step: string | null;
+            /** @description Statistics per step, in order. */
+            steps: components["schemas"]["TimeStep"][];
+            /** @description Statistics per task with executions, most failures first. */
+            tasks: components["schemas"]["TaskFigures"][];
+            /** @description The number of tasks with executions beyond `limit`; null if there are too many to count. */
+            tasks_left_out: number | null;
+            /** @description The end of the counted range (exclusive). */
+            to: string;
+            /** @description Statistics for all executions. */
+            total: components["schemas"]["Figures"];
+        };
+        /**
+         * @description The status of an execution.
+         * @enum {string}
+         */
+        Status: "queued" | "running" | "retrying" | "succeeded" | "failed" | "cancelled" | "timed_out" | "lost" | "skipped";
+        /** @description One step of a workflow, or one task of a chain. */
+        Step: {
+            /** @description The tasks of the chain that it waits for. */
+            after: string[];
+            /** @description Why its last attempt failed. */
+            error: string | null;
+            /**
+             * Format: uuid
+             * @description Its last execution in the run; null if it was not reached, and for a matrix.
+             */
+            execution_id: string | null;
+            /** @description The end time. */
+            finished_at: string | null;
+            matrix: components["schemas"]["MatrixProgress"] | null;
+            /** @description The step's name; null for a task of a chain. */
+            name: string | null;
+            /** @description The names of the steps that it needs. */
+            needs: string[];
+            /** @description Why it was skipped, cancelled, lost or abandoned. */
+            reason: string | null;
+            /** @description When it was queued. */
+            started_at: string | null;
+            status: components["schemas"]["Status"] | null;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+            /** @description The task's name, or `TASK/STEP` for a step of a workflow; null if the task was deleted. */
+            task_name: string | null;
+        };
+        /** @description What a step does. */
+        StepAction: components["schemas"]["HttpAction"] | components["schemas"]["ProcessAction"] | components["schemas"]["QueueAction"] | components["schemas"]["BuiltinAction"] | components["schemas"]["ContainerAction"];
+        /** @description Who may approve a step, and for how long. */
+        StepApproval: {
+            /** @description The step times out if nobody has decided after this long. Default: never. */
+            expires?: string | null;
+            /** @description Whether those who started or retried the run may not approve. */
+            not_requester?: boolean;
+            /** @description The role that the approver needs. Default: anyone who may operate the task. */
+            role?: string | null;
+        };
+        /**
+         * @description Which outcomes of the steps that it needs make a step run.
+         * @enum {string}
+         */
+        StepWhen: "succeeded" | "failed" | "always";
+        /** @description The response to a worker's output. */
+        StoredOutput: {
+            /**
+             * Format: int64
+             * @description The number of the attempt's lines that the responding node has. Send it as the next `from`.
+             */
+            stored: number;
+        };
+        /** @description The target of a leadership transfer. */
+        Successor: {
+            /**
+             * Format: int64
+             * @description The node ID. Default: the most up-to-date voter.
+             */
+            to?: number | null;
+        };
+        /**
+         * @description The syntax of a cron expression.
+         * @enum {string}
+         */
+        Syntax: "crontab" | "quartz";
+        /** @description A task. It can be sent back unchanged: only the fields of its definition are read. */
+        Task: {
+            /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
+            action: components["schemas"]["Action"];
+            /** @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it. */
+            calendars?: string[];
+            circuit_breaker?: components["schemas"]["CircuitBreaker"] | null;
+            /** @description When it was created. */
+            created_at: string;
+            /**
+             * @description When an occurrence must have succeeded: a time of day in the trigger's zone, such as `09:00`, or a
+             *     duration after the scheduled time, such as `2h`. A missed deadline raises `TaskOverdue` and stops
+             *     nothing.
+             * @example 09:00
+             */
+            deadline?: string | null;
+            /** @description With a `once` trigger: the task is deleted this long after it has finished. Default: it is kept. */
+            delete_after?: string | null;
+            /**
+             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
+             *     `at_least_once`.
+             */
+            delivery?: components["schemas"]["Delivery"];
+            /** @description A human-readable description. */
+            description?: string;
+            /** @description Nothing is due after this time. */
+            end_at?: string | null;
+            /** @description How long an execution may take in total, from its fire to its end. Default: unlimited. */
+            execution_timeout?: string | null;
+            /**
+             * Format: int32
+             * @description The number of consecutive executions that failed permanently.
+             */
+            failures_in_a_row: number;
+            hosts?: components["schemas"]["TaskHosts"] | null;
+            /**
+             * Format: uuid
+             * @description The task's permanent id.
+             */
+            id: string;
+            /**
+             * @description Values to copy from the execution's cause into the action's JSON, as a map from target to source
+             *     JSON Pointer. Only with a trigger of type `event` or `after`.
+             * @example {
+             *       "/commit": "/event/payload/commit"
+             *     }
+             */
+            inputs?: {
+                [key: string]: string;
+            };
+            /** @description The maximum delay added to each occurrence. Default: `0s`. */
+            jitter?: string;
+            /** @description How long its ended executions are kept. Default: `execution.keep_executions` of each node. */
+            keep_executions?: string | null;
+            /** @description The kind of work. Default: `generic`. */
+            kind?: components["schemas"]["Kind"];
+            /** @description Key-value pairs for organizing and filtering tasks. */
+            labels?: {
+                [key: string]: string;
+            };
+            last_execution: components["schemas"]["LastExecution"] | null;
+            loan?: components["schemas"]["TaskLoan"] | null;
+            /**
+             * @description How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
+             *     attempt outlive the restart of its node. Default: `10m` with `hosts`.
+             */
+            lost_after?: string | null;
+            /**
+             * Format: int32
+             * @description How many of its executions may run at once. Further ones wait in the queue.
+             */
+            max_concurrent?: number | null;
+            /**
+             * Format: int32
+             * @description The task is finished after this many fires.
+             */
+            max_runs?: number | null;
+            /** @description What happens to occurrences that were not fired in time. */
+            misfire?: components["schemas"]["Misfire"];
+            /** @description A human-readable name. */
+            name: string;
+            /** @description The next scheduled time. */
+            next_fire_at: string | null;
+            /** @description Present if the task has `offline` but nothing can be lent to its host: the reason. */
+            no_loan_reason?: string | null;
+            /**
+             * @description Notifications that cover this task regardless of their task filter.
+             * @example [
+             *       "qa"
+             *     ]
+             */
+            notify?: string[];
+            /**
+             * @description How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
+             *     must name exactly that agent. Default: it starts nothing without the cluster.
+             */
+            offline?: string | null;
+            /** @description What happens when it is due while an earlier execution is open. Default: `skip`. */
+            overlap?: components["schemas"]["Overlap"];
+            /** @description Who created it. */
+            owner: string;
+            /**
+             * @description Values that each execution gets from its requester, its cause or their defaults. The action refers to
+             *     them as `{{parameters.NAME}}`.
+             */
+            parameters?: components["schemas"]["TaskParameters"];
+            /**
+             * Format: int32
+             * @description The task is paused after this many consecutive executions have failed permanently.
+             */
+            pause_after_failures?: number | null;
+            /** @description Why it is paused, if it is. */
+            pause_reason: string | null;
+            /** @description When the task resumes automatically, if set. */
+            paused_until: string | null;
+            per_key?: components["schemas"]["PerKey"] | null;
+            /**
+             * Format: int32
+             * @description From 0 (lowest) to 9. Default: `5`.
+             */
+            priority?: number;
+            /** @description How long an execution may wait each time for a worker or for its turn. Default: unlimited. */
+            queue_timeout?: string | null;
+            /**
+             * @description Shares of pools that an execution holds while it runs.
+             * @example {
+             *       "staging": 1
+             *     }
+             */
+            resources?: {
+                [key: string]: number;
+            };
+            /** @description How failed attempts are retried. Default: a single attempt. */
+            retry?: components["schemas"]["Retry"];
+            /** @description Nothing is due before this time. */
+            start_at?: string | null;
+            /** @description Whether it fires. `active` or `paused` can be requested. Default for a new task: `active`. */
+            state?: components["schemas"]["State"];
+            /** @description The tenant. */
+            tenant: string;
+            /** @description How long one attempt may take. Default: `5m`. */
+            timeout?: string;
+            /** @description When it runs. */
+            trigger: components["schemas"]["Trigger"];
+            /** @description When its definition or state last changed. */
+            updated_at: string;
+            /**
+             * Format: int32
+             * @description Increases with each change to the definition.
+             */
+            version: number;
+            /** @description In responses to a create or update: warnings about input that was accepted but is probably unintended. */
+            warnings?: string[];
+        };
+        /**
+         * @description The desired state of tasks. At most 512 may differ from the current state, with 240 KiB of definitions
+         *     in total.
+         */
+        TaskChanges: {
+            /** @description The ids of tasks to delete. Unknown ids are ignored. */
+            delete?: string[];
+            /** @description Tasks to create or replace by name, in any order. They may depend on each other. */
+            tasks?: components["schemas"]["TaskDefinition"][];
+        };
+        /** @description The changes that were applied, or would be in a dry run. */
+        TaskChangesResult: {
+            /** @description The ids of the tasks that were replaced. */
+            changed: string[];
+            /** @description The ids of the new tasks; those of a dry run are never used. */
+            created: string[];
+            /** @description The ids of the tasks that were deleted. */
+            deleted: string[];
+            /** @description Warnings about input that was accepted but is probably unintended. */
+            warnings: string[];
+        };
+        /** @description The writable fields of a task. */
+        TaskDefinition: {
+            /** @description What it does. A request may have `steps` instead, which is short for an action of type `workflow`. */
+            action: components["schemas"]["Action"];
+            /** @description Names of calendars that restrict the schedule: an occurrence runs only if all of them allow it. */
+            calendars?: string[];
+            circuit_breaker?: components["schemas"]["CircuitBreaker"] | null;
+            /**
+             * @description When an occurrence must have succeeded: a time of day in the trigger's zone, such as `09:00`, or a
+             *     duration after the scheduled time, such as `2h`. A missed deadline raises `TaskOverdue` and stops
+             *     nothing.
+             * @example 09:00
+             */
+            deadline?: string | null;
+            /** @description With a `once` trigger: the task is deleted this long after it has finished. Default: it is kept. */
+            delete_after?: string | null;
+            /**
+             * @description What happens to an attempt whose worker is lost or whose outcome is unknown. Default:
+             *     `at_least_once`.
+             */
+            delivery?: components["schemas"]["Delivery"];
+            /** @description A human-readable description. */
+            description?: string;
+            /** @description Nothing is due after this time. */
+            end_at?: string | null;
+            /** @description How long an execution may take in total, from its fire to its end. Default: unlimited. */
+            execution_timeout?: string | null;
+            hosts?: components["schemas"]["TaskHosts"] | null;
+            /**
+             * @description Values to copy from the execution's cause into the action's JSON, as a map from target to source
+             *     JSON Pointer. Only with a trigger of type `event` or `after`.
+             * @example {
+             *       "/commit": "/event/payload/commit"
+             *     }
+             */
+            inputs?: {
+                [key: string]: string;
+            };
+            /** @description The maximum delay added to each occurrence. Default: `0s`. */
+            jitter?: string;
+            /** @description How long its ended executions are kept. Default: `execution.keep_executions` of each node. */
+            keep_executions?: string | null;
+            /** @description The kind of work. Default: `generic`. */
+            kind?: components["schemas"]["Kind"];
+            /** @description Key-value pairs for organizing and filtering tasks. */
+            labels?: {
+                [key: string]: string;
+            };
+            /**
+             * @description How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
+             *     attempt outlive the restart of its node. Default: `10m` with `hosts`.
+             */
+            lost_after?: string | null;
+            /**
+             * Format: int32
+             * @description How many of its executions may run at once. Further ones wait in the queue.
+             */
+            max_concurrent?: number | null;
+            /**
+             * Format: int32
+             * @description The task is finished after this many fires.
+             */
+            max_runs?: number | null;
+            /** @description What happens to occurrences that were not fired in time. */
+            misfire?: components["schemas"]["Misfire"];
+            /** @description A human-readable name. */
+            name: string;
+            /**
+             * @description Notifications that cover this task regardless of their task filter.
+             * @example [
+             *       "qa"
+             *     ]
+             */
+            notify?: string[];
+            /**
+             * @description How long the task's agent keeps to the schedule without the cluster, from `1m` to `31d`. `hosts.names`
+             *     must name exactly that agent. Default: it starts nothing without the cluster.
+             */
+            offline?: string | null;
+            /** @description What happens when it is due while an earlier execution is open. Default: `skip`. */
+            overlap?: components["schemas"]["Overlap"];
+            /**
+             * @description Values that each execution gets from its requester, its cause or their defaults. The action refers to
+             *     them as `{{parameters.NAME}}`.
+             */
+            parameters?: components["schemas"]["TaskParameters"];
+            /**
+             * Format: int32
+             * @description The task is paused after this many consecutive executions have failed permanently.
+             */
+            pause_after_failures?: number | null;
+            per_key?: components["schemas"]["PerKey"] | null;
+            /**
+             * Format: int32
+             * @description From 0 (lowest) to 9. Default: `5`.
+             */
+            priority?: number;
+            /** @description How long an execution may wait each time for a worker or for its turn. Default: unlimited. */
+            queue_timeout?: string | null;
+            /**
+             * @description Shares of pools that an execution holds while it runs.
+             * @example {
+             *       "staging": 1
+             *     }
+             */
+            resources?: {
+                [key: string]: number;
+            };
+            /** @description How failed attempts are retried. Default: a single attempt. */
+            retry?: components["schemas"]["Retry"];
+            /** @description Nothing is due before this time. */
+            start_at?: string | null;
+            /** @description Whether it fires. `active` or `paused` can be requested. Default for a new task: `active`. */
+            state?: components["schemas"]["State"];
+            /** @description How long one attempt may take. Default: `5m`. */
+            timeout?: string;
+            /** @description When it runs. */
+            trigger: components["schemas"]["Trigger"];
+        };
+        /** @description The statistics of one task. */
+        TaskFigures: {
+            /** @description The execution statistics. */
+            figures: components["schemas"]["Figures"];
+            /** @description The task. */
+            task_id: string;
+            /** @description Its name; null if it was deleted. */
+            task_name: string | null;
+        };
+        /** @description The hosts that run an action. Without `match` and `names`, every agent matches. */
+        TaskHosts: {
+            /**
+             * @description With `run: each`, the sizes of consecutive batches, as numbers of hosts or percentages such as `25%`. The
+             *     last size repeats. Default: all hosts at once.
+             * @example [
+             *       1,
+             *       "25%"
+             *     ]
+             */
+            batch?: unknown[] | null;
+            /** @description What happens when the host is offline, drained or unknown. Default: `wait`. */
+            if_offline?: components["schemas"]["IfOffline"];
+            /**
+             * @description The labels that a host must have.
+             * @example {
+             *       "role": "web"
+             *     }
+             */
+            match?: {
+                [key: string]: string;
+            };
+            /** @description The names that a host may have. A node is named `node-ID`. Default: any. */
+            names?: string[] | null;
+            /** @description Whether the least busy matching host runs the action, or each of them. Default: `one`. */
+            run?: components["schemas"]["RunOn"];
+            /**
+             * Format: int32
+             * @description With `run: each`, no further host starts after this many have failed.
+             */
+            stop_after_failures?: number | null;
+            /**
+             * @description With `if_offline: wait`, how long an execution waits for its host. Default: `queue_timeout`, or else `1h`
+             *     with `run: each` and unlimited with `run: one`.
+             */
+            wait?: string | null;
+        };
+        /** @description The occurrences of a task with `offline` that its host starts without the cluster. */
+        TaskLoan: {
+            /** @description The agent that holds the loan. */
+            host: string;
+            /** @description Whether the host must return the loan. A change or a pause of the task takes effect when it has. */
+            recalled: boolean;
+            /**
+             * Format: int32
+             * @description The number of lent occurrences that are due, and that the host has not reported.
+             */
+            unreported: number;
+            /** @description The end of the loan. */
+            until: string;
+        };
+        /**
+         * @description Parameters by name. Each is a JSON Schema (draft 2020-12, without `$ref`), with two optional keywords:
+         *     `default`, and `from`, a JSON Pointer to its value in the cause, such as `/scheduled_at` or
+         *     `/event/payload/commit`.
+         */
+        TaskParameters: {
+            [key: string]: Record<string, unknown>;
+        };
+        /** @description The planned effect of writing a task by name. */
+        TaskPlan: {
+            /** @description The planned change. */
+            change: components["schemas"]["Change"];
+            /** @description The task as it would be. */
+            task: components["schemas"]["TaskDefinition"];
+            /** @description Warnings about input that would be accepted but is probably unintended. */
+            warnings: string[];
+        };
+        /** @description Selects the tasks that match all given criteria. An empty scope selects every task. */
+        TaskScope: {
+            /** @description Tasks of one of these kinds. */
+            kinds?: string[];
+            /** @description Tasks with all of these labels. */
+            labels?: {
+                [key: string]: string;
+            };
+            /** @description Tasks with one of these names. */
+            names?: string[];
+            /** @description Only tasks that list this notification in their `notify`. */
+            opt_in?: boolean;
+        };
+        /** @description A Microsoft Teams workflow that posts the messages it receives. */
+        TeamsChannel: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "teams";
+            /** @description The workflow URL, which is itself a secret. */
+            url: string;
+        };
+        /** @description The forecast for one tenant. */
+        TenantForecast: {
+            peak: components["schemas"]["LoadPeak"] | null;
+            /** @description The name. */
+            tenant: string;
+            /**
+             * Format: int64
+             * @description The number of fires.
+             */
+            total: number;
+        };
+        /** @description The result of one test case in one execution. */
+        TestCase: {
+            /**
+             * Format: int32
+             * @description The number of attempts that ran it.
+             */
+            attempts: number;
+            /**
+             * Format: int64
+             * @description Its duration in the last attempt that ran it; null if the report has none.
+             */
+            duration_ms: number | null;
+            /**
+             * Format: uuid
+             * @description The execution that ran it. In a workflow, that of the step or matrix item.
+             */
+            execution_id: string;
+            /** @description The matrix item; null without a matrix. */
+            matrix: Record<string, unknown> | null;
+            /** @description Its last failure, or why it was skipped. */
+            message: string | null;
+            /** @description `classname::name` from the report. */
+            name: string;
+            /** @description The scheduled time of the execution, or of its run. */
+            scheduled_at: string;
+            /** @description Its status after all attempts. */
+            status: components["schemas"]["TestStatus"];
+            /** @description The step's name; null outside a workflow. */
+            step: string | null;
+        };
+        /** @description Numbers of test cases. */
+        TestCounts: {
+            /** @description Cases that failed in the end. */
+            failed: number;
+            /** @description Cases that failed and then passed. */
+            flaky: number;
+            /** @description Cases that passed in the end, including the flaky ones. */
+            passed: number;
+            /** @description Cases that did not run. */
+            skipped: number;
+            /** @description The sum of `passed`, `failed` and `skipped`. */
+            total: number;
+        };
+        /** @description The results of one test case in a task's latest executions. */
+        TestHistory: {
+            /** @description The number of executions with test results that were read. */
+            executions: number;
+            /** @description Its results, newest first: one for each execution, step and matrix item that reported it. */
+            items: components["schemas"]["TestCase"][];
+            /** @description Why the results may be incomplete. */
+            problems: string[];
+        };
+        /** @description A page of an execution's test cases, merged across its attempts. */
+        TestResults: {
+            /** @description The numbers of all cases, whatever the filter and the page. */
+            counts: components["schemas"]["TestCounts"];
+            /** @description The cases on this page: failed ones first, then flaky, passed and skipped ones. */
+            items: components["schemas"]["TestCase"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+            /** @description Why the results may be incomplete, such as a missing report or an unreachable node. */
+            problems: string[];
+        };
+        /**
+         * @description The status of a test case after all attempts.
+         * @enum {string}
+         */
+        TestStatus: "failed" | "flaky" | "passed" | "skipped";
+        /** @description The statistics of one time step. */
+        TimeStep: {
+            /** @description The start time. */
+            at: string;
+            /** @description The execution statistics. */
+            figures: components["schemas"]["Figures"];
+        };
+        /** @description A pending timer. */
+        Timer: {
+            /** @description When it fires. */
+            at: string;
+            /** @description The id that its execution will have, unless it is replaced or cancelled. */
+            execution_id: string;
+            /** @description When the first of the pending timers that it replaced was set, or else when it was. `max_delay` counts from here. */
+            first_set_at: string;
+            /** @description Its key. */
+            key: string;
+            /** @description The given values of the task's parameters, without defaults. Null if none was given. */
+            parameters?: Record<string, unknown> | null;
+            /** @description Who set it. */
+            set_by: string;
+            /** @description The id of its task. */
+            task_id: string;
+        };
+        /** @description When a timer fires, and with which values. */
+        TimerSetting: {
+            /** @description When it fires. A time in the past means now. */
+            at?: string | null;
+            /**
+             * @description The delay from now, by the cluster's clock. Give either this or `at`.
+             * @example 30m
+             */
+            in?: string | null;
+            /** @description It fires at most this long after the first of the pending timers that replaced each other was set. */
+            max_delay?: string | null;
+            /** @description Values for the task's parameters, by name. Omitted ones get their defaults. */
+            parameters?: unknown;
+        };
+        /** @description When one of its timers is due. Clients set them under `/timers` of the task. */
+        TimerTrigger: {
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "timer";
+        };
+        /** @description The result of setting many timers. */
+        TimersSet: {
+            /** @description Timers whose key was not pending. */
+            created: number;
+            /** @description Timers that replaced a pending one. */
+            replaced: number;
+        };
+        /** @description The token to revoke. */
+        TokenToRevoke: {
+            /**
+             * @description When the token expires, after which the revocation can be discarded.
+             * @example 2026-03-01T02:00:00Z
+             */
+            expires_at?: string | null;
+            /** @description The token's `jti`. */
+            jti: string;
+        };
+        /** @description A delivery. */
+        Told: {
+            /** @description The time of the delivery. */
+            at: string;
+            /** @description Why other messages were abandoned, if any were. */
+            error: string | null;
+            /**
+             * Format: int32
+             * @description The number of messages accepted.
+             */
+            messages: number;
+        };
+        /** @description When a task runs. */
+        Trigger: components["schemas"]["CronTrigger"] | components["schemas"]["IntervalTrigger"] | components["schemas"]["OnceTrigger"] | components["schemas"]["EventTrigger"] | components["schemas"]["AfterTrigger"] | components["schemas"]["ManualTrigger"] | components["schemas"]["RruleTrigger"] | components["schemas"]["TimerTrigger"];
+        /**
+         * @description What triggered an execution.
+         * @enum {string}
+         */
+        TriggeredBy: "schedule" | "manual" | "timer" | "event" | "after" | "backfill" | "monitor" | "step";
+        /** @description A value that cannot be decrypted. */
+        Undecryptable: {
+            /** @description `secret`, `notification` or `hook`. */
+            kind: string;
+            /** @description The name. */
+            name: string;
+            /** @description Why it cannot be decrypted. */
+            reason: string;
+            /** @description Its tenant. */
+            tenant: string;
+        };
+        /** @description A message that is no longer retried. */
+        UndeliveredMessage: {
+            /** @description When delivery was abandoned. */
+            abandoned_at: string;
+            /**
+             * Format: int64
+             * @description The number of its events.
+             */
+            count: number;
+            /** @description Its destination. */
+            destination: components["schemas"]["Destination"];
+            /** @description The last error. */
+            error: string;
+            /**
+             * @description The type of its events.
+             * @example TaskFailed
+             */
+            event: string;
+            /**
+             * Format: int64
+             * @description Its number, by which it is resent.
+             */
+            number: number;
+            /** @description Its title. */
+            title: string;
+        };
+        /** @description An upcoming fire. */
+        UpcomingFire: {
+            /** @description The scheduled time. */
+            at: string;
+            /** @description The task's kind. */
+            kind: components["schemas"]["Kind"];
+            /** @description The task's name. */
+            name: string;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+        };
+        /** @description The user to disable. */
+        UserToDisable: {
+            /**
+             * @description The `sub` of their tokens; `key:NAME` for an API key.
+             * @example ada
+             */
+            subject: string;
+        };
+        /** @description A reason for waiting. */
+        Wait: {
+            /** @description A human-readable description. */
+            detail: string;
+            /** @description The execution that waits, or is waited for. */
+            execution_id: string | null;
+            /**
+             * @description `instant`, `due`, `trigger`, `suppressed`, `paused`, `finished`, `no_worker` or `owner_disabled`; for
+             *     an execution, `overlap`, `queued`, `workers_busy`, `no_worker`, `retry` or `running`. With
+             *     `hosts`, also `host_unknown`, `host_offline`, `host_drained`, `host_not_allowed` or `hosts_busy`.
+             */
+            reason: string;
+        };
+        /** @description The labels of an agent. */
+        WantedAgentLabels: {
+            /**
+             * @description They replace all of its labels.
+             * @example {
+             *       "role": "web"
+             *     }
+             */
+            labels: {
+                [key: string]: string;
+            };
+        };
+        /** @description A request to create an API key. */
+        WantedApiKey: {
+            /**
+             * @description The operation ids that the key may call. If empty, all that its roles allow.
+             * @example [
+             *       "run_task",
+             *       "get_execution"
+             *     ]
+             */
+            calls?: string[];
+            /**
+             * @description The key's lifetime. Default: until it is revoked.
+             * @example 90d
+             */
+            expires_in?: string | null;
+            /**
+             * @description The key can only access tasks whose every `hosts.match` includes all of these labels. With `labels`, it can
+             *     also access tasks without `hosts`.
+             * @example {
+             *       "role": "web"
+             *     }
+             */
+            host_labels?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The key can only access tasks that have all of these labels.
+             * @example {
+             *       "team": "qa"
+             *     }
+             */
+            labels?: {
+                [key: string]: string;
+            };
+            /**
+             * @description The name: 1 to 128 letters, digits, `-`, `_` and `.`
+             * @example ci
+             */
+            name: string;
+            /** @description The queues that the key may lease from. A key with queues or labels can access nothing else. */
+            queues?: string[];
+            /**
+             * @description The key's roles, which may not grant more than its creator has.
+             * @example [
+             *       "editor"
+             *     ]
+             */
+            roles: string[];
+        };
+        /**
+         * @description The states that can be set manually.
+         * @enum {string}
+         */
+        WantedBreakerState: "closed" | "open";
+        /** @description A decision on an approval. */
+        WantedDecision: {
+            /**
+             * @description One line of text, which is recorded with the decision.
+             * @example change 4711
+             */
+            comment?: string | null;
+            /** @description The `digest` of the approval as it was reviewed. If the approval has another, the request is refused. */
+            digest?: string | null;
+        };
+        /** @description A request to create a join token. */
+        WantedJoinToken: {
+            /**
+             * @description Its lifetime, at most 366 days. Default: `1h`.
+             * @example 1h
+             */
+            expires?: string | null;
+            /**
+             * @description The labels of the agents that join with it.
+             * @example {
+             *       "role": "web"
+             *     }
+             */
+            labels?: {
+                [key: string]: string;
+            };
+            /**
+             * Format: int32
+             * @description How many agents may join with it. Default: 1.
+             */
+            uses?: number | null;
+        };
+        /** @description The definition of a legal hold. */
+        WantedLegalHold: {
+            /**
+             * @description A human-readable reason.
+             * @example case 2026-17
+             */
+            reason: string;
+            /**
+             * Format: uuid
+             * @description The task whose history is retained. If omitted, the hold covers the whole tenant.
+             */
+            task_id?: string | null;
+        };
+        /**
+         * @description Sends each message to a URL as a CloudEvent, signed according to Standard Webhooks if there is a
+         *     secret.
+         */
+        WebhookChannel: {
+            /** @description The signing secret (Standard Webhooks). */
+            secret?: string | null;
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "webhook";
+            /**
+             * @description The destination URL.
+             * @example https://hooks.example.com/escapement
+             */
+            url: string;
+        };
+        /** @description A worker. */
+        Worker: {
+            /** @description This tenant's attempts on the worker; at most 1000 are listed. */
+            holds: components["schemas"]["Held"][];
+            /** @description The worker's name, as shown in attempts. */
+            id: string;
+            /** @description Identifies the current start of the node; null for an external worker. */
+            incarnation: string | null;
+            /**
+             * Format: int64
+             * @description The node ID; null for an external worker.
+             */
+            node: number | null;
+            offers: components["schemas"]["Offers"] | null;
+            /** @description The number of attempts that the worker holds. */
+            running: number;
+            /**
+             * Format: int32
+             * @description Maximum concurrent attempts; null for an external worker, which leases as many as it requests.
+             */
+            slots: number | null;
+            /** @description `ready`, `draining` or `lost`. */
+            state: string;
+        };
+        /** @description Runs steps, each when those that it needs have ended. */
+        WorkflowAction: {
+            /** @description The steps by name, at most 256. */
+            steps: {
+                [key: string]: components["schemas"]["WorkflowStep"];
+            };
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "workflow";
+        };
+        /** @description One step of a workflow. It has either `action` or `approval`. */
+        WorkflowStep: {
+            action?: components["schemas"]["StepAction"] | null;
+            approval?: components["schemas"]["StepApproval"] | null;
+            hosts?: components["schemas"]["TaskHosts"] | null;
+            /**
+             * @description It runs only if each JSON Pointer leads to the given value. Pointers begin with `/parameters`, `/steps`,
+             *     `/event` or `/tasks`.
+             */
+            if?: {
+                [key: string]: unknown;
+            };
+            /**
+             * @description It runs once for each combination of the values of these axes. An axis is a list, or a reference to one
+             *     such as `{{steps.plan.result.shards}}`.
+             */
+            matrix?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Format: int32
+             * @description How many items of its matrix may be open at once. Default: 1000.
+             */
+            max_parallel?: number | null;
+            /** @description The steps that must end first. */
+            needs?: string[];
+            /** @description Shares of pools that the step, or each item of its matrix, holds while it runs. */
+            resources?: {
+                [key: string]: number;
+            };
+            retry?: components["schemas"]["Retry"] | null;
+            /** @description How long one attempt may take. Default: that of the task. */
+            timeout?: string | null;
+            /** @description Which outcomes of those steps make it run. Default: `succeeded`. */
+            when?: components["schemas"]["StepWhen"];
+        };
+    };
+    responses: {
+        /** @description The request failed; the problem details give the reason */
+        Problem: {
+            headers: {
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+    };
+    parameters: never;
+    requestBodies: never;
+    headers: never;
+    pathItems: never;
+}
+export type $defs = Record<string, never>;
+export interface operations {
+    get_sign_in_page: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description An HTML page */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/html": string;
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_key_set: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A JSON Web Key Set; empty if the nodes share no key */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": unknown;
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_join_tokens: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_JoinToken"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    create_join_token: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedJoinToken"];
+            };
+        };
+        responses: {
+            /** @description The token */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NewJoinToken"];
+                };
+            };
+            /** @description Not every node supports agents yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    revoke_join_token: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The token's public identifier */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Revoked */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_agent_inputs: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All inputs */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_AgentInput"];
+                };
+            };
+            /** @description The agent does not hold the execution */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    download_agent_input: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+                /** @description The input's position in the list, from 0 */
+                number: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description The agent does not hold the execution, or there is no such input */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    join_agent: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AgentJoin"];
+            };
+        };
+        responses: {
+            /** @description The agent */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JoinedAgent"];
+                };
+            };
+            /** @description The join token is unknown, has expired, is used up or was revoked */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Another agent has the name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    sync_agent: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": number[];
+            };
+        };
+        responses: {
+            /** @description The attempts that the agent holds */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description The cluster does not know the agent key */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_agents: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Agent"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_agent: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The agent's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The agent */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Agent"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    revoke_agent: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The agent's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Revoked */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The host is a node */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    drain_agent: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The agent's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The agent */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Agent"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The host is a node */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    label_agent: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The agent's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedAgentLabels"];
+            };
+        };
+        responses: {
+            /** @description The agent */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Agent"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or the host is a node */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    undrain_agent: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The agent's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The agent */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Agent"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The host is a node */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_alerts: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Alert"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_alert: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The rule */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Alert"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_alert: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AlertDefinition"];
+            };
+        };
+        responses: {
+            /** @description The updated rule */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Alert"];
+                };
+            };
+            /** @description The new rule */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Alert"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_alert: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    test_alert: {
+        parameters: {
+            query?: {
+                /** @description Start of the time range (default: 7 days before `to`) */
+                from?: string;
+                /** @description End of the time range (default: now) */
+                to?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The rule's name; it need not exist if a rule is sent in the body */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["AlertDefinition"] | null;
+            };
+        };
+        responses: {
+            /** @description The alerts that the rule would have raised */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AlertTrial"];
+                };
+            };
+            /** @description The rule does not exist and none was sent */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or there is no historical data */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_api_keys: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_ApiKey"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    create_api_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedApiKey"];
+            };
+        };
+        responses: {
+            /** @description The key */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NewApiKey"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A key with this name already exists */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    revoke_api_key: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Revoked */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_approvals: {
+        parameters: {
+            query?: {
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description Filter by run */
+                run_id?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Approval"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_approval: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The id of the step's execution */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The approval */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Approval"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The execution is not waiting for an approval */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    read_audit_base: {
+        parameters: {
+            query?: {
+                /** @description Zero-based index of the piece (default 0) */
+                piece?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A piece of at most 1 MiB */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    read_audit_blocks: {
+        parameters: {
+            query?: {
+                /** @description Only blocks that start at or after this `seq` (default 1) */
+                from?: number;
+                /** @description Another tenant, or `$cluster`; requires cluster-admin */
+                tenant?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A series of blocks */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_audit_chains: {
+        parameters: {
+            query?: {
+                /** @description Filter by tenant; another tenant, or `$cluster`, requires cluster-admin */
+                tenant?: string;
+                /** @description Also return the hash of the whole state; requires cluster-admin, and takes a few seconds with a million tasks */
+                state?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All tenants for a cluster-admin, otherwise the caller's own; everything up to `log_index` is on this node's disk */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Chains"];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    make_audit_checkpoint: {
+        parameters: {
+            query?: {
+                /** @description Filter by tenant; another tenant, or `$cluster`, requires cluster-admin */
+                tenant?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All tenants for a cluster-admin, otherwise the caller's own */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Checkpoint"];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The cluster has no signing key */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_audit_events: {
+        parameters: {
+            query?: {
+                /** @description Only events after this `seq` */
+                after?: number;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page, instead of `after` */
+                cursor?: string;
+                /** @description Start of the time range (inclusive) */
+                from?: string;
+                /** @description End of the time range (exclusive) */
+                to?: string;
+                /** @description Filter by task */
+                task?: string;
+                /** @description Another tenant, or `$cluster`; requires cluster-admin */
+                tenant?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Event"];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    audit_fires: {
+        parameters: {
+            query: {
+                /** @description Start of the time range (inclusive) */
+                from: string;
+                /** @description End of the time range (exclusive) */
+                to: string;
+                /** @description Filter by task, which may have been deleted */
+                task?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description Another tenant; requires cluster-admin */
+                tenant?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page, with the totals of the whole range */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AuditedFires"];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The range holds too many occurrences */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_breakers: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Breaker"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_breaker: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The target, such as `http:runner.example`; encode `/` as `%2F` */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The breaker */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Breaker"];
+                };
+            };
+            /** @description Invalid target */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_breaker: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The target, such as `http:runner.example`; encode `/` as `%2F` */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BreakerChange"];
+            };
+        };
+        responses: {
+            /** @description The updated breaker */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Breaker"];
+                };
+            };
+            /** @description Requires the operator role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_calendars: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Calendar"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_calendar: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The calendar */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Calendar"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_calendar: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CalendarDefinition"];
+            };
+        };
+        responses: {
+            /** @description The updated calendar */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Calendar"];
+                };
+            };
+            /** @description The new calendar */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Calendar"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_calendar: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    /** @description Present if the calendar defined the quiet hours of notifications */
+                    "Escapement-Warning"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tasks reference the calendar */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    create_backup: {
+        parameters: {
+            query?: {
+                /** @description `local`: back up this node's state, even without a leader */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The backup, with the data of all tenants */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    reload_configuration: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The settings that were applied, and those that need a restart */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReloadedConfiguration"];
+                };
+            };
+            /** @description The file has errors, which are listed, or the node runs without a configuration file */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    transfer_leadership: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Successor"];
+            };
+        };
+        responses: {
+            /** @description The cluster status */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            /** @description No node can take over */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rotate_master_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What was re-encrypted, and what still needs another key */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MasterKeyRotation"];
+                };
+            };
+            /** @description A member is down or encrypts with another key, or there is no master key */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    add_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewNode"];
+            };
+        };
+        responses: {
+            /** @description The node was added */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            /** @description The node may not join, or is unreachable */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    remove_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node ID */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Removed */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description The quorum, or part of the event history, would be lost */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    drain_node: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The node ID */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node starts no new work; `running` is the number of attempts it has left */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            /** @description Node not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    promote_node: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node ID */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is a voter */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            /** @description The node is lagging or does not have the full event history yet, or another membership change is in progress */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    undrain_node: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The node ID */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node accepts work */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            /** @description Node not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_cluster_status: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The cluster status */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Cluster"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_dead_letters: {
+        parameters: {
+            query?: {
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description Filter by status: `failed`, `timed_out` or `lost` */
+                status?: string;
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Execution"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    retry_dead_letters: {
+        parameters: {
+            query?: {
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description Filter by status: `failed`, `timed_out` or `lost` */
+                status?: string;
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` from this operation or from the list */
+                cursor?: string;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour: a repeat selects the same executions and retries none twice */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The executions that were retried, and those that were not */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadLettersRetried"];
+                };
+            };
+            /** @description The token lacks the permission to operate tasks */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_disabled_users: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_DisabledUser"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    disable_user: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["UserToDisable"];
+            };
+        };
+        responses: {
+            /** @description Disabled */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    enable_user: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The `sub` of their tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Enabled, even if the user was not disabled */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    publish_event: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour: a repeat fires nothing twice */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Publication"];
+            };
+        };
+        responses: {
+            /** @description The event is in the log */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Published"];
+                };
+            };
+            /** @description The token lacks the permission to publish events */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or too many of the tenant's events have unfinished executions */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    stream_events: {
+        parameters: {
+            query?: {
+                /**
+                 * @description Filter by event types, separated by commas
+                 * @example TaskFailed,TaskTimedOut
+                 */
+                type?: string;
+                /** @description Filter by task id */
+                task?: string;
+                /**
+                 * @description Filter by task label
+                 * @example team=qa
+                 */
+                label?: string;
+                /** @description Start after the event with this `seq` (default: only new events) */
+                after?: number;
+                /** @description `false` ends the stream after the existing events */
+                follow?: boolean;
+            };
+            header?: {
+                /** @description The same as `after`, as browsers send it */
+                "Last-Event-ID"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A stream of events */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/event-stream": components["schemas"]["ServerSentEvent"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_executions: {
+        parameters: {
+            query?: {
+                /** @description Filter by task */
+                task_id?: string;
+                /** @description Filter by run */
+                run_id?: string;
+                /** @description Filter by status */
+                status?: components["schemas"]["Status"];
+                /** @description Earliest scheduled time (inclusive) */
+                from?: string;
+                /** @description Latest scheduled time (exclusive) */
+                to?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Execution"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    count_executions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The counts */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Counts"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_execution: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    change_execution: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ExecutionChange"];
+            };
+        };
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description The execution is not queued */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    approve_execution: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The id of the step's execution */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["WantedDecision"] | null;
+            };
+        };
+        responses: {
+            /** @description The decision */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ApprovalDecision"];
+                };
+            };
+            /** @description The caller lacks the role, or may not approve their own request */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The execution is not waiting for an approval, or the digest differs */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_artifacts: {
+        parameters: {
+            query?: {
+                /** @description Filter by attempt; in a workflow, by the attempt of each step */
+                attempt?: number;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Artifact"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    download_artifact: {
+        parameters: {
+            query: {
+                /** @description The artifact's `path` */
+                path: string;
+                /** @description The attempt (default: the latest that kept this path) */
+                attempt?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The artifact's `execution_id` */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description Not found, or expired */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    cancel_execution: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Cancellation was requested */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description The execution has already ended */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    complete_attempt: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CompletionReport"];
+            };
+        };
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Neither a token nor a target's lease token was sent */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Execution not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The attempt has already ended or is held by another worker */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    extend_lease: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Heartbeat"];
+            };
+        };
+        responses: {
+            /** @description The extended lease */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LeaseExtension"];
+                };
+            };
+            /** @description Neither a token nor a target's lease token was sent */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Execution not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The attempt has ended or is held by another worker */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_execution_logs: {
+        parameters: {
+            query?: {
+                /** @description Filter by attempt */
+                attempt?: number;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description Stream output as it is written, until the execution ends */
+                follow?: boolean;
+            };
+            header?: {
+                /** @description With `follow`: resume after the event with this id */
+                "Last-Event-ID"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page, or a stream of events */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_LogLine"];
+                    "text/event-stream": components["schemas"]["ServerSentEvent"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    append_output: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["OutputReport"];
+            };
+        };
+        responses: {
+            /** @description The position from which to continue */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StoredOutput"];
+                };
+            };
+            /** @description Execution not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The attempt has ended or is held by another worker */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    report_progress: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ProgressReport"];
+            };
+        };
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Neither a token nor a target's lease token was sent */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Execution not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The attempt has ended or is held by another worker */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    reject_execution: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The id of the step's execution */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["WantedDecision"] | null;
+            };
+        };
+        responses: {
+            /** @description The decision */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ApprovalDecision"];
+                };
+            };
+            /** @description The caller lacks the role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The execution is not waiting for an approval, or the digest differs */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    retry_execution: {
+        parameters: {
+            query?: {
+                /** @description Runs a step that was skipped by its condition. The audit log records who forced it */
+                force?: boolean;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The execution is queued again */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description The execution succeeded, has not ended, or was skipped by its condition */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_execution_tests: {
+        parameters: {
+            query?: {
+                /** @description Filter by status */
+                status?: components["schemas"]["TestStatus"];
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of cases, with the counts of all */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestResults"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_hooks: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Hook"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_hook: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hook */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hook"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_hook: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HookDefinition"];
+            };
+        };
+        responses: {
+            /** @description The replaced hook */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hook"];
+                };
+            };
+            /** @description The new hook */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hook"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The cluster has no master key, or the hook was modified concurrently */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_hook: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rotate_hook_url: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hook with its new URL */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hook"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The hook cannot be decrypted, or was modified concurrently */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_legal_holds: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_LegalHold"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    place_legal_hold: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedLegalHold"];
+            };
+        };
+        responses: {
+            /** @description The updated hold */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LegalHold"];
+                };
+            };
+            /** @description The new hold */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LegalHold"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    release_legal_hold: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Released */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_limits: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Limit"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_limit: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description `label`, `queue` or `tenant` */
+                kind: string;
+                /** @description The label as `name=value`, the queue, or the tenant */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The limit */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Limit"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_limit: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description `label`, `queue` or `tenant` */
+                kind: string;
+                /** @description The label as `name=value`, the queue, or the tenant */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LimitCapacity"];
+            };
+        };
+        responses: {
+            /** @description The updated limit */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Limit"];
+                };
+            };
+            /** @description The new limit */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Limit"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_limit: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description `label`, `queue` or `tenant` */
+                kind: string;
+                /** @description The label as `name=value`, the queue, or the tenant */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_monitors: {
+        parameters: {
+            query?: {
+                /** @description Only monitors that are `new`, `up`, `late`, `down` or `paused` */
+                state?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Monitor"];
+                };
+            };
+            /** @description Not every node supports monitors yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_monitor: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The monitor's task */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The monitor */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Monitor"];
+                };
+            };
+            /** @description Task not found, or it is not a monitor */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_notifications: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Notification"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_notification: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_notification: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NotificationDefinition"];
+            };
+        };
+        responses: {
+            /** @description The updated notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description The new notification */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_notification: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    acknowledge_incident: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+                /** @description The incident's number */
+                number: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Acknowledgement"] | null;
+            };
+        };
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description The notification does not exist, or the incident is not open */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    acknowledge_problem: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+                /** @description The failing task */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Acknowledgement"] | null;
+            };
+        };
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description The notification does not exist, or the task is not failing */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    replay_notification: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Replay"];
+            };
+        };
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    test_notification: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Every destination accepted the message */
+            204: {
+                headers: {
+                    /** @description Present if the delivery was insecure, such as a mail password sent in clear text */
+                    "Escapement-Warning"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A destination did not accept it; `detail` gives the result of each */
+            502: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_undelivered_messages: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The notification's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_UndeliveredMessage"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    discard_undelivered_messages: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resend_undelivered_messages: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    discard_undelivered_message: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+                /** @description The message's number */
+                number: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description The notification does not exist, or has no such undelivered message */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resend_undelivered_message: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The notification's name */
+                name: string;
+                /** @description The message's number */
+                number: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The notification */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Notification"];
+                };
+            };
+            /** @description The notification does not exist, or has no such undelivered message */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_ping_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping key */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PingKey"];
+                };
+            };
+            /** @description The cluster has no signing key, or not every node supports ping keys yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rotate_ping_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The new ping key */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PingKey"];
+                };
+            };
+            /** @description The cluster has no signing key, or not every node supports ping keys yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_pools: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Pool"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_pool: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The pool */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pool"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_pool: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PoolCapacity"];
+            };
+        };
+        responses: {
+            /** @description The updated pool */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pool"];
+                };
+            };
+            /** @description The new pool */
+            201: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Pool"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_pool: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tasks reference the pool */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_queues: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Queue"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_queue: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The queue */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The queue */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Queue"];
+                };
+            };
+            /** @description Invalid queue name */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    pause_queue: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The queue */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The updated queue */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Queue"];
+                };
+            };
+            /** @description Requires the operator role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Invalid queue name */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resume_queue: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The queue */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The updated queue */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Queue"];
+                };
+            };
+            /** @description Requires the operator role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Invalid queue name */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_quotas: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Quota"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_quota: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["QuotaBounds"];
+            };
+        };
+        responses: {
+            /** @description The quota and its usage */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_quota: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tenant has no quota */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_report: {
+        parameters: {
+            query?: {
+                /** @description The length of the period, from `1h` to `92d` (default `7d`) */
+                period?: string;
+                /** @description The end of the period (default: the end of the current quarter hour) */
+                to?: string;
+                /** @description Only tasks with this label: `team=qa`, or `team` for any value */
+                label?: string;
+                /** @description Also include permissions, actions by user and audit evidence; requires the admin role */
+                compliance?: boolean;
+                /** @description List the tasks whose success rate is below this value, such as `0.99` */
+                objective?: number;
+                /** @description `html` (default), `text`, or `csv` with one line per task */
+                format?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/html": string;
+                };
+            };
+            /** @description Invalid parameter */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_revoked_tokens: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_RevokedToken"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    revoke_token: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TokenToRevoke"];
+            };
+        };
+        responses: {
+            /** @description Revoked */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_run: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The run's id, which is that of its first execution */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The run */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Run"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    cancel_run: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The run's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Cancellation was requested */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Run"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The run has already ended */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    retry_run: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The run's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["RunRetry"] | null;
+            };
+        };
+        responses: {
+            /** @description The run continues */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Run"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The run has not ended, no step failed, or its history is incomplete */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `from` is not a step of the run */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_matrix_items: {
+        parameters: {
+            query?: {
+                /** @description Filter by status */
+                status?: components["schemas"]["Status"];
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The run's id */
+                id: string;
+                /** @description The step's name */
+                step: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_MatrixItem"];
+                };
+            };
+            /** @description There is no such run or step */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_tasks: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description Filter by state */
+                state?: components["schemas"]["State"];
+                /** @description Filter by kind */
+                kind?: components["schemas"]["Kind"];
+                /** @description Filter by label: `team=qa`, or `team` for any value */
+                label?: string;
+                /** @description Filter by exact name */
+                name?: string;
+                /** @description Filter by a substring of the id */
+                id?: string;
+                /** @description Filter by a case-insensitive substring of the name */
+                search?: string;
+                /** @description Only tasks that reference this calendar */
+                calendar?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Task"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    create_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour: a repeat gets the original response */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskDefinition"];
+            };
+        };
+        responses: {
+            /** @description Created */
+            201: {
+                headers: {
+                    ETag?: string;
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The body is not valid JSON */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description No leader, or too busy */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The leader's disk is full; no new work is accepted until there is free space */
+            507: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    apply_tasks: {
+        parameters: {
+            query?: {
+                /** @description `true`: return the changes without applying them */
+                dry_run?: boolean;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskChanges"];
+            };
+        };
+        responses: {
+            /** @description All changes were applied */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TaskChangesResult"];
+                };
+            };
+            /** @description Other tasks depend on a task to be deleted; or, with the code `unprepared`, not every node supports this operation */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `errors` lists the rejected fields; `limit_reached` without `errors` means that the changes are too many or too large for one request */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    create_tasks: {
+        parameters: {
+            query?: {
+                /** @description `true`: all or none */
+                atomic?: boolean;
+            };
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskDefinition"][];
+            };
+        };
+        responses: {
+            /** @description One result per task */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BulkResult"];
+                };
+            };
+            /** @description The request is atomic and some tasks cannot be created */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_task_by_name: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The task */
+            200: {
+                headers: {
+                    ETag?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_task_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The `ETag` of the version that is to be replaced */
+                "If-Match"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskDefinition"];
+            };
+        };
+        responses: {
+            /** @description The updated task */
+            200: {
+                headers: {
+                    ETag?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The new task */
+            201: {
+                headers: {
+                    ETag?: string;
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The version does not match */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_task_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The `ETag` of the version that is to be deleted */
+                "If-Match"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The version does not match */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    plan_task_by_name: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskDefinition"];
+            };
+        };
+        responses: {
+            /** @description The planned change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TaskPlan"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_timers_by_name: {
+        parameters: {
+            query?: {
+                /** @description The page size; 100 by default */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of timers */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Timer"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    set_timers_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BulkTimer"][];
+            };
+        };
+        responses: {
+            /** @description All were set */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TimersSet"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task has another trigger, or its owner is disabled */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_timer_by_name: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The timer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description Task not found, or no timer with this key is pending (`no_such_timer`) */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Several tasks have this name */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    set_timer_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TimerSetting"];
+            };
+        };
+        responses: {
+            /** @description It replaced a pending timer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description It is new */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task has another trigger, or its owner is disabled */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    cancel_timer_by_name: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's name; encode `/` as `%2F` */
+                name: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Cancelled: it will never run */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Task not found, or the timer is unknown (`no_such_timer`) */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description It has fired (`timer_fired`), and `execution_id` is its execution */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The key is invalid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_upcoming_fires: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The fires */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_UpcomingFire"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_task: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The task */
+            200: {
+                headers: {
+                    ETag?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    update_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The `ETag` of the version that is to be replaced */
+                "If-Match"?: string | null;
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TaskDefinition"];
+            };
+        };
+        responses: {
+            /** @description The updated task */
+            200: {
+                headers: {
+                    ETag?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The version does not match */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The `ETag` of the version that is to be deleted */
+                "If-Match"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The version does not match */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    backfill_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BackfillRange"];
+            };
+        };
+        responses: {
+            /** @description The backfill */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Backfill"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, or the range has no occurrences or too many */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_backfills: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The backfills, oldest first */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Backfill"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    cancel_backfill: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+                /** @description The backfill's id */
+                backfill: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Cancelled */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Task not found, or it has no such unfinished backfill */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_task_events: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id; a deleted task keeps its events */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Event"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    explain_task: {
+        parameters: {
+            query?: {
+                /** @description A past or future time to explain */
+                at?: string;
+                /** @description The number of next fires, 1 to 1000 (default 5) */
+                count?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The explanation */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Explanation"];
+                };
+            };
+            /** @description The task never existed */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_next_fires: {
+        parameters: {
+            query?: {
+                /** @description 1 to 1000 (default 5) */
+                count?: number;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The fire times; empty unless the task is active */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Fires"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_changed_occurrences: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The occurrences, ordered by scheduled time */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_ChangedOccurrence"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    change_occurrence: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["OccurrenceChange"];
+            };
+        };
+        responses: {
+            /** @description The applied change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OccurrenceOutcome"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The occurrence has passed, or is neither skipped nor moved */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed, the task has no occurrence at that time, or a calendar blocks it */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    pause_task: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        /** @description The end time and the reason */
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Pause"] | null;
+            };
+        };
+        responses: {
+            /** @description The task */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The task is finished */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_ping_address: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping URL */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PingAddress"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The cluster runs this task itself */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rotate_ping_address: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The new ping URL */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PingAddress"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The cluster runs this task itself */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resume_task: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The task */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The task is finished */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    run_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        /** @description Values for the task's parameters */
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["RunRequest"] | null;
+            };
+        };
+        responses: {
+            /** @description The execution */
+            202: {
+                headers: {
+                    Location?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A value is missing, unknown or invalid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_flaky_tests: {
+        parameters: {
+            query?: {
+                /** @description How many of the latest executions to read, 1 to 500 (default 30) */
+                executions?: number;
+                /** @description Maximum number of cases, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The flaky cases */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FlakyTests"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_test_history: {
+        parameters: {
+            query: {
+                /** @description The case's name */
+                case: string;
+                /** @description How many of the latest executions to read, 1 to 500 (default 30) */
+                executions?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The case's results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestHistory"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_timers: {
+        parameters: {
+            query?: {
+                /** @description The page size; 100 by default */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of timers */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Timer"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    set_timers: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BulkTimer"][];
+            };
+        };
+        responses: {
+            /** @description All were set */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TimersSet"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task has another trigger, or its owner is disabled */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_timer: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The timer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description Task not found, or no timer with this key is pending (`no_such_timer`) */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    set_timer: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TimerSetting"];
+            };
+        };
+        responses: {
+            /** @description It replaced a pending timer */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description It is new */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Timer"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The task has another trigger, or its owner is disabled */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    cancel_timer: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+                /** @description The timer's key, percent-encoded */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Cancelled: it will never run */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Task not found, or the timer is unknown (`no_such_timer`) */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description It has fired (`timer_fired`), and `execution_id` is its execution */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The key is invalid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    forecast_load: {
+        parameters: {
+            query?: {
+                /** @description How far ahead to look, up to `7d` (default `24h`) */
+                horizon?: string;
+                /** @description The step length, from `1s` to the horizon, with at most 10080 steps (default `1m`) */
+                step?: string;
+                /** @description Include every tenant and the total; requires cluster-admin */
+                all?: boolean;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The forecast */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LoadForecast"];
+                };
+            };
+            /** @description Invalid parameter */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller's role does not allow this */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_secrets: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Secret"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_secret: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SecretValue"];
+            };
+        };
+        responses: {
+            /** @description The updated secret */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Secret"];
+                };
+            };
+            /** @description The new secret */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Secret"];
+                };
+            };
+            /** @description Requires the admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Only `allow` was sent, and there is no such secret */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node has no master key */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_secret: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    statistics: {
+        parameters: {
+            query?: {
+                /** @description Earliest scheduled time, inclusive (default: one day before `to`, rounded down to the start of a step) */
+                from?: string;
+                /** @description Latest scheduled time, exclusive (default: the end of the current minute) */
+                to?: string;
+                /** @description Also count per step of this length: at least `1m`, with at most 10000 steps */
+                step?: string;
+                /** @description Only executions of this task */
+                task?: string;
+                /** @description Filter by task label: `team=qa`, or `team` for any value */
+                label?: string;
+                /** @description The order of tasks: `failures` (most failures first, the default) or `cpu` (most CPU time first) */
+                sort?: string;
+                /** @description Maximum number of tasks, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The statistics */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Statistics"];
+                };
+            };
+            /** @description Invalid parameter, or the step is too fine for so many executions */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    delete_tenant: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Deleted */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant has a legal hold */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_workers: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state, which only includes the idle workers waiting on this node */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The workers */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Worker"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    lease_executions: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The queue's name, as in the tasks' action; encode `%` as `%25` */
+                queue: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["LeaseRequest"];
+            };
+        };
+        responses: {
+            /** @description The leased executions; empty if none became available in time */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Leased"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_health: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The process is alive */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Health"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    deliver_to_hook: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The key from the hook's URL */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": unknown;
+            };
+        };
+        responses: {
+            /** @description A duplicate, or a type that the hook does not publish */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HookDelivery"];
+                };
+            };
+            /** @description The event is in the log */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HookDelivery"];
+                };
+            };
+            /** @description The body is not JSON */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The signature or token is missing, wrong or too old */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body exceeds 1 MiB */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The event cannot be published; the errors say why */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no leader, or the hook's secret is not available */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_metrics: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description OpenMetrics text */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/openmetrics-text": string;
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_openapi: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description OpenAPI 3.1 */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": unknown;
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping_by_reading: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The key from the ping URL */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The key from the ping URL */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping_signal_by_reading: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+                /** @description With a slug, `1` creates a missing monitor */
+                create?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The key from the ping URL, or the tenant's ping key */
+                key: string;
+                /**
+                 * @description `start`, `fail`, `log`, or an exit code from 0 to 255; after a tenant's ping key, a slug
+                 * @example start
+                 */
+                signal: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description The monitor was created, and the ping was recorded */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The slug is ambiguous */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping_signal: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+                /** @description With a slug, `1` creates a missing monitor */
+                create?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The key from the ping URL, or the tenant's ping key */
+                key: string;
+                /**
+                 * @description `start`, `fail`, `log`, or an exit code from 0 to 255; after a tenant's ping key, a slug
+                 * @example start
+                 */
+                signal: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description The monitor was created, and the ping was recorded */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The slug is ambiguous */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping_slug_signal_by_reading: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+                /** @description With a slug, `1` creates a missing monitor */
+                create?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The tenant's ping key */
+                key: string;
+                /** @description The monitor's slug */
+                slug: string;
+                /**
+                 * @description `start`, `fail`, `log`, or an exit code from 0 to 255
+                 * @example start
+                 */
+                signal: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description The monitor was created, and the ping was recorded */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The slug is ambiguous */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    ping_slug_signal: {
+        parameters: {
+            query?: {
+                /** @description A UUID that pairs a start with its end */
+                rid?: string;
+                /** @description With a slug, `1` creates a missing monitor */
+                create?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The tenant's ping key */
+                key: string;
+                /** @description The monitor's slug */
+                slug: string;
+                /**
+                 * @description `start`, `fail`, `log`, or an exit code from 0 to 255
+                 * @example start
+                 */
+                signal: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The ping was recorded */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description The monitor was created, and the ping was recorded */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+            /** @description Invalid exit code, slug or `rid` */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Unknown key, slug or signal */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The slug is ambiguous */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_readiness: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is ready */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Health"];
+                };
+            };
+            /** @description The node is not ready */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+}

@@ -1,0 +1,11 @@
+export { App, type AppOptions } from "./app.js";
+export { createClient, paginate, unwrap, type Client, type ClientOptions, type Schemas } from "./client.js";
+export type { TaskOptions } from "./definition.js";
+export * from "./errors.js";
+export type { components, operations, paths } from "./generated/api.js";
+export type { ParameterSchema } from "./parameters.js";
+export type { SyncOptions, SyncResult } from "./sync.js";
+export type { CancelResult, Task, TimerRequest, WriteOptions } from "./task.js";
+export * from "./verify.js";
+export type { Context } from "./worker/job.js";
+export type { WorkOptions } from "./worker/work.js";

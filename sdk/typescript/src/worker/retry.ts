@@ -1,0 +1,15 @@
+// Waiting and error classification for the lease thread's loops.
+import { setTimeout as sleep } from "node:timers/promises";
+import { ApiError } from "../errors.js";
+
+export const RETRY_DELAY_MS = 300;
+
+/** Sleeps, but returns early when the signal aborts. */
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  await sleep(ms, undefined, { signal }).catch(() => undefined);
+}
+
+/** Whether repeating the request cannot help. */
+export function isPermanent(error: unknown): error is ApiError {
+  return error instanceof ApiError && error.status < 500 && error.status !== 408 && error.status !== 429;
+}

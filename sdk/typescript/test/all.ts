@@ -1,0 +1,27 @@
+// All tests share one process and one cluster, and most run concurrently, because they mainly wait.
+import { after, describe } from "node:test";
+import { clientTests } from "./client.js";
+import { declarationTests } from "./declarations.js";
+import { failoverTests } from "./failover.js";
+import { cluster } from "./harness.js";
+import { processTests } from "./processes.js";
+import { syncTests } from "./sync.js";
+import { timerTests } from "./timers.js";
+import { verificationTests } from "./verification.js";
+import { workerTests } from "./worker.js";
+
+describe("the SDK", { timeout: 300_000 }, () => {
+  after(cluster.stop);
+  describe("with all nodes", { concurrency: true }, () => {
+    describe("worker processes", processTests);
+    describe("worker", { concurrency: 2 }, workerTests);
+    describe("requests", { concurrency: 1 }, () => {
+      describe("declarations", declarationTests);
+      describe("client", clientTests);
+      describe("sync", syncTests);
+      describe("timers", timerTests);
+      describe("verification", { concurrency: true }, verificationTests);
+    });
+  });
+  describe("when the leader is killed", failoverTests);
+});

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { ConnectionError, createClient, unwrap } from "@escapement/sdk";
+import { addresses, noop, serve } from "./harness.js";
+
+export function clientTests() {
+  it("a write is repeated after a lost response only with an idempotency key", async (t) => {
+    const keys: unknown[] = [];
+    const address = await serve(t, (request, response) =>
+      keys.push(request.headers["idempotency-key"]) === 2 ? response.end("{}") : response.destroy(),
+    );
+    const client = createClient({ address });
+    await unwrap(client.POST("/api/scheduled-tasks/apply", { body: {} }));
+    await assert.rejects(client.POST("/api/ping-key/rotate"), ConnectionError);
+    assert.ok(keys[0]);
+    assert.deepEqual(keys, [keys[0], keys[0], undefined]);
+  });
+
+  it("any write is repeated while the cluster says that nothing was done", async (t) => {
+    const codes = ["no_leader", "unknown_outcome", "busy"];
+    const address = await serve(t, (_, response) => response.writeHead(503).end(`{"code": "${codes.shift()}"}`));
+    await assert.rejects(unwrap(createClient({ address }).POST("/api/ping-key/rotate")), { code: "unknown_outcome" });
+  });
+
+  it("a node that hangs is skipped, and retries end", async (t) => {
+    const hanging = await serve(t, noop);
+    await unwrap(createClient({ address: [hanging, ...addresses], timeoutMs: 1_000 }).GET("/api/pools"));
+    const alone = createClient({ address: hanging, timeoutMs: 50, retryMs: 300 });
+    await assert.rejects(alone.GET("/api/pools"), /no response within 50 ms/);
+    const signal = AbortSignal.timeout(50);
+    await assert.rejects(createClient({ address: hanging }).GET("/api/pools", { signal }), { name: "TimeoutError" });
+  });
+}
