@@ -1,0 +1,43 @@
+"""Tasks, timers, workers and an API client for the Escapement scheduler. The manual is docs/sdk-python.md."""
+
+from . import models
+from ._app import App
+from ._client import AsyncClient, Client, paginate, paginate_async
+from ._context import Context
+from ._errors import (
+    ApiError,
+    Cancelled,
+    EscapementError,
+    Failure,
+    SyncError,
+    TimerFired,
+    Unreachable,
+    VerificationError,
+)
+from ._sync import SyncResult
+from ._task import Task, Timer
+from ._verification import IdTokenClaims, IdTokenVerifier, verify_notification
+
+__all__ = [
+    "ApiError",
+    "App",
+    "AsyncClient",
+    "Cancelled",
+    "Client",
+    "Context",
+    "EscapementError",
+    "Failure",
+    "IdTokenClaims",
+    "IdTokenVerifier",
+    "SyncError",
+    "SyncResult",
+    "Task",
+    "Timer",
+    "TimerFired",
+    "Unreachable",
+    "VerificationError",
+    "models",
+    "paginate",
+    "paginate_async",
+    "verify_notification",
+]

@@ -1,0 +1,149 @@
+"""Derives parameter schemas from type annotations, and converts JSON values back to the annotated types."""
+
+import dataclasses
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from types import NoneType, SimpleNamespace, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Literal,
+    NamedTuple,
+    NotRequired,
+    Required,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
+from uuid import UUID
+
+from ._encoding import to_json
+
+
+def _unchanged(value: Any) -> Any:
+    return value
+
+
+class Parameter(NamedTuple):
+    schema: dict[str, Any]
+    decode: Callable[[Any], Any] = _unchanged
+
+
+SCALARS: dict[object, Parameter] = {
+    Any: Parameter({}),
+    NoneType: Parameter({"type": "null"}),
+    str: Parameter({"type": "string"}),
+    bool: Parameter({"type": "boolean"}),
+    # JSON Schema accepts 1.0 as an integer.
+    int: Parameter({"type": "integer"}, int),
+    float: Parameter({"type": "number"}, float),
+    datetime: Parameter({"type": "string", "format": "date-time"}, datetime.fromisoformat),
+    date: Parameter({"type": "string", "format": "date"}, date.fromisoformat),
+    UUID: Parameter({"type": "string", "format": "uuid"}, UUID),
+    Decimal: Parameter({"type": "string", "pattern": r"^-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$"}, Decimal),
+}
+
+
+def parameters_of(function: Callable[..., object]) -> dict[str, Parameter]:
+    """Describes every argument after the context. Raises `TypeError` for one that JSON cannot carry."""
+    arguments = list(inspect.signature(function).parameters.values())
+    if not arguments or arguments[0].kind > inspect.Parameter.POSITIONAL_OR_KEYWORD:
+        raise TypeError(f"{function.__name__} must take the context as its first argument")
+    namespace = getattr(inspect.unwrap(function), "__globals__", {})
+    parameters = {}
+    for argument in arguments[1:]:
+        try:
+            if argument.kind not in (argument.POSITIONAL_OR_KEYWORD, argument.KEYWORD_ONLY):
+                raise TypeError("it must be a named argument")
+            # Resolved one by one, because the context's and the result's types may exist only for type checkers.
+            written = Any if argument.annotation is argument.empty else argument.annotation
+            hints = get_type_hints(SimpleNamespace(__annotations__={"it": written}), namespace, include_extras=True)
+            schema, decode = _describe(hints["it"], ())
+            default = {} if argument.default is argument.empty else {"default": to_json(argument.default)}
+        except (TypeError, NameError, ValueError) as error:
+            raise TypeError(f"parameter {argument.name} of {function.__name__}: {error}") from None
+        parameters[argument.name] = Parameter(schema | default, decode)
+    return parameters
+
+
+def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
+    origin, arguments = get_origin(annotation) or annotation, get_args(annotation)
+    if origin in (Annotated, Required, NotRequired):
+        schema, decode = _describe(arguments[0], parents)
+        for extra in arguments[1:]:
+            if not isinstance(extra, str | dict):
+                raise TypeError(f"Annotated takes a description or a dict of JSON Schema keywords, not {extra!r}")
+            schema = schema | ({"description": extra} if isinstance(extra, str) else extra)
+        return Parameter(schema, decode)
+    if origin in SCALARS:
+        return SCALARS[origin]
+    if origin is Literal:
+        return _choice(arguments)
+    if isinstance(origin, type) and issubclass(origin, Enum):
+        return Parameter(_choice([member.value for member in origin]).schema, origin)
+    if origin in (Union, UnionType):
+        return _union([_describe(member, parents) for member in arguments])
+    if origin in (list, Sequence):
+        schema, decode = _describe(arguments[0] if arguments else Any, parents)
+        return Parameter({"type": "array", "items": schema}, lambda items: [decode(item) for item in items])
+    if origin in (dict, Mapping) and (not arguments or arguments[0] is str):
+        schema, decode = _describe(arguments[1] if arguments else Any, parents)
+        return Parameter(
+            {"type": "object", "additionalProperties": schema},
+            lambda entries: {key: decode(value) for key, value in entries.items()},
+        )
+    if dataclasses.is_dataclass(origin) or is_typeddict(origin):
+        return _record(origin, parents)
+    # A NewType, or an alias from a `type` statement.
+    if underlying := getattr(annotation, "__supertype__", None) or getattr(annotation, "__value__", None):
+        return _describe(underlying, parents)
+    raise TypeError(f"the type {annotation!r} is not supported")
+
+
+def _choice(values: Sequence[object]) -> Parameter:
+    # The command line and the dashboard need `type` to convert text.
+    kinds = {type(value) for value in values}
+    if not kinds <= {str, int, float, bool, NoneType}:
+        raise TypeError("choices must be strings, numbers, booleans or None")
+    return Parameter((SCALARS[kinds.pop()].schema if len(kinds) == 1 else {}) | {"enum": list(values)})
+
+
+def _union(members: list[Parameter]) -> Parameter:
+    kinds = [member.schema.get("type") for member in members]
+    for member, kind in zip(members, kinds, strict=True):
+        if member.decode is not _unchanged and (kind is None or kinds.count(kind) > 1):
+            raise TypeError("the members of the union cannot be distinguished in JSON")
+    decoders = {str(kind): member.decode for member, kind in zip(members, kinds, strict=True)}
+    names = {str: "string", int: "integer", float: "number", list: "array", dict: "object"}
+    schemas = [member.schema for member in members]
+    return Parameter(
+        {"type": kinds} if all(schema.keys() == {"type"} for schema in schemas) else {"anyOf": schemas},
+        lambda value: decoders.get(names.get(type(value), ""), _unchanged)(value),
+    )
+
+
+def _record(record: Any, parents: tuple[type, ...]) -> Parameter:
+    if record in parents:
+        raise TypeError(f"the type {record.__name__} is recursive")
+    hints = get_type_hints(record, include_extras=True)
+    if is_typeddict(record):
+        # `__required_keys__` misses the markers in annotations that are strings.
+        markers: dict[object, bool] = {Required: True, NotRequired: False}
+        required = {
+            name: markers.get(get_origin(hint), name in record.__required_keys__) for name, hint in hints.items()
+        }
+    else:
+        required = {name: one.default is one.empty for name, one in inspect.signature(record).parameters.items()}
+    fields = {name: _describe(hints[name], (*parents, record)) for name in required}
+    schema = {
+        "type": "object",
+        "properties": {name: field.schema for name, field in fields.items()},
+        "required": [name for name in fields if required[name]],
+        "additionalProperties": False,
+    }
+    return Parameter(schema, lambda entries: record(**{name: fields[name].decode(entries[name]) for name in entries}))

@@ -1,0 +1,81 @@
+"""The jobs that the tests' worker processes run."""
+
+import asyncio
+import ctypes
+import logging
+import sys
+import time
+from datetime import date
+from pathlib import Path
+from types import SimpleNamespace
+
+from escapement import App, Failure
+
+
+def talk(ctx, word: str, day: date = date(2030, 1, 2), note: str | None = None):
+    print(word)
+    logging.getLogger("library").info("logged %s", word)
+    print("x" * 4001, end="", file=sys.stderr)
+    ctx.progress(50, word)
+    return [day.year, note]
+
+
+async def traced(ctx):
+    from opentelemetry import trace
+
+    await asyncio.to_thread(print, "from a thread")
+    return [f"{trace.get_current_span().get_span_context().trace_id:032x}", ctx.traceparent]
+
+
+def flaky(ctx):
+    if ctx.attempt == 1:
+        raise Failure("not yet", retry_after=0.01, failed_items=["b"])
+    return ctx.retry_items
+
+
+async def broken(ctx, how: str):
+    return {"raises": lambda: 1 / 0, "exits": sys.exit, "large": lambda: "x" * 20_000, "opaque": object}[how]()
+
+
+def endless(ctx, how: str, file: str):
+    async def wait():
+        try:
+            await asyncio.sleep(600)
+        finally:
+            Path(file).write_text(ctx.cancel_reason)
+
+    Path(file).touch()
+    if how == "awaits":
+        return wait()
+    try:
+        while True:
+            (ctx.sleep if how == "cooperates" else time.sleep)(0.05)
+    finally:
+        Path(file).write_text(ctx.cancel_reason)
+
+
+async def hold_gil(ctx, seconds: int):
+    # PyDLL, unlike CDLL, keeps the GIL during the call. `sleep` returns the seconds that it did not sleep.
+    return ctypes.PyDLL(None).sleep(seconds)
+
+
+def gated(ctx, file: str, lines: int = 0):
+    """Creates the file, and runs until the test deletes it."""
+    for number in range(lines):
+        print(number)
+    Path(file).touch()
+    while Path(file).exists():
+        ctx.sleep(0.05)
+
+
+def record(ctx, file: str):
+    with open(file, "a") as keys:
+        keys.write(f"{ctx.timer_key}\n")
+
+
+def declare(name):
+    app = App(name)
+    tasks = {job.__name__: app.task()(job) for job in (talk, traced, broken, endless, hold_gil, gated, record)}
+    tasks["flaky"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(flaky)
+    tasks["limited"] = app.task(name="limited", timeout="4s")(endless)
+    return SimpleNamespace(app=app, **tasks)

@@ -1,0 +1,21 @@
+"""Checked by mypy and never run. Under --strict, an `ignore` fails if its line has no error."""
+
+from typing import assert_type
+
+from escapement import App, AsyncClient, Client, Context, models, paginate, paginate_async
+
+
+@App("shop").task()
+def remind(ctx: Context, order: int) -> None: ...
+
+
+async def callers_get_precise_types(client: Client, async_client: AsyncClient) -> None:
+    assert_type(client.get_task("id"), models.Task)
+    assert_type(await async_client.get_task("id"), models.Task)
+    assert_type(next(paginate(client.list_tasks, label="a=b")), models.Task)
+    assert_type(await anext(paginate_async(async_client.list_tasks)), models.Task)
+    assert_type(await anext(async_client.stream_events()), models.ServerSentEvent)
+    assert_type(await remind.cancel_timer_async("key"), bool)
+    client.list_tasks(state="asleep")  # type: ignore[arg-type]
+    client.create_task({"name": "incomplete"})  # type: ignore[typeddict-item]
+    remind.run(order="seven")  # type: ignore[arg-type]

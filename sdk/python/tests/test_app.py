@@ -1,0 +1,173 @@
+"""Declarations, `sync` and timers."""
+
+import asyncio
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Annotated, Literal, NotRequired, TypedDict
+from uuid import UUID
+
+import pytest
+
+from escapement import ApiError, App, SyncError, SyncResult, Timer, TimerFired
+from waiting import until
+
+
+def app_with(name, **functions):
+    app = App(name)
+    for task, function in functions.items():
+        app.task(name=task)(function)
+    return app
+
+
+def nothing(ctx): ...
+
+
+def test_a_timer_can_be_set_before_the_first_sync(client):
+    app = App("shop")
+
+    @app.task(cron="0 2 * * *", retry=3)
+    def report(ctx, region: str = "eu"): ...
+
+    @app.task()
+    def remind(ctx, order: int): ...
+
+    remind.set_timer(key="order-7", delay="30m", order=7)
+    assert app.sync(dry_run=True) == app.sync() == SyncResult(["shop.report"], [], [], [])
+    assert app.sync() == SyncResult([], [], [], [])
+    task = client.get_task_by_name("shop.report")
+    assert (task["labels"], task["action"]["queue"], task["retry"]["max_attempts"]) == ({"app": "shop"}, "shop", 3)
+    assert task["parameters"] == {"region": {"type": "string", "default": "eu"}}
+    assert remind.get_timer("order-7")["parameters"] == {"order": 7}
+    with pytest.raises(ApiError, match="/parameters/order"):
+        remind.set_timer("order-8", delay=1, order="eight")
+
+
+def test_timers_are_replaced_listed_and_cancelled(cluster):
+    task, key = App("timers").task()(nothing), "a/b ü?%2F#{x}"
+    asyncio.run(task.set_timer_async(key, delay=timedelta(hours=1), max_delay="3h"))
+    timers = [Timer(key, delay="2h"), Timer("sooner", at=datetime.now(UTC) + timedelta(minutes=90))]
+    assert task.set_timers(timers) == {"created": 1, "replaced": 1}
+    assert [timer["key"] for timer in task.timers()] == ["sooner", key]
+    assert (task.cancel_timer(key), task.cancel_timer(key)) == (True, False)
+    timer = task.set_timer("now", delay=0)
+    until(lambda: task.get_timer("now") is None)
+    with pytest.raises(TimerFired) as fired:
+        task.cancel_timer("now")
+    assert fired.value.execution_id == timer["execution_id"]
+    assert task.cancel_timer("sooner")
+    with pytest.raises(SyncError, match="unfinished executions"):
+        app_with("timers", renamed=nothing).sync()
+    with pytest.raises(ValueError, match="time zone"):
+        task.set_timer("naive", at=datetime(2040, 1, 1))
+    with pytest.raises(ValueError, match="key cannot be"):
+        task.cancel_timer("..")
+
+
+def test_sync_changes_only_the_tasks_of_its_app(client):
+    foreign = {"trigger": {"type": "manual"}, "action": {"type": "queue", "queue": "other"}}
+    client.create_task({"name": "mine.imported", "labels": {"app": "mine"}, **foreign})
+    app_with("mine2", old=nothing).sync()
+    app_with("mine", old=nothing, kept=nothing).sync()
+    assert app_with("mine", kept=nothing).sync(prune=False).deleted == []
+    assert app_with("mine", kept=lambda ctx, n=1: n).sync() == SyncResult([], ["mine.kept"], ["mine.old"], [])
+    with pytest.raises(SyncError, match="does not belong"):
+        app_with("mine", imported=nothing).sync(force=True)
+    with pytest.raises(SyncError, match="declares no tasks"):
+        App("mine").sync()
+    names = {task["name"] for task in client.list_tasks(search="mine")["items"]}
+    assert names == {"mine.imported", "mine.kept", "mine2.old"}
+
+
+def test_sync_does_not_lose_pending_timers_unless_forced(cluster):
+    def original(ctx, n: int): ...
+    def retyped(ctx, n: str): ...
+    def widened(ctx, n: int | None, extra: int = 1): ...
+
+    task = App("pending").task(name="job")(original)
+    task.set_timer("key", delay="1h", n=1)
+    for functions in ({"renamed": original}, {"job": retyped}, {"job": lambda ctx, n, required: n}):
+        with pytest.raises(SyncError, match="pending timers"):
+            app_with("pending", **functions).sync()
+    scheduled = App("pending")
+    scheduled.task(name="job", every="1h")(nothing)
+    with pytest.raises(ApiError, match="timers_pending"):
+        scheduled.sync()
+    assert app_with("pending", job=widened).sync().updated == ["pending.job"]
+    assert task.get_timer("key")
+    forced = app_with("pending", renamed=original).sync(force=True)
+    assert forced.deleted == ["pending.job"] and "pending timers" in forced.warnings[0]
+
+
+def test_a_rejected_definition_is_named(cluster):
+    app = App("invalid")
+    app.task(cron="at night")(nothing)
+    with pytest.raises(ApiError, match=r"/tasks/0 is invalid\.nothing"):
+        app.sync()
+
+
+class Size(Enum):
+    LARGE = "l"
+
+
+class Address(TypedDict):
+    city: str
+    since: "NotRequired[date]"
+
+
+@dataclass
+class Item:
+    price: Decimal
+    size: Size | None = None
+
+
+def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(cluster):
+    @App("typed").task()
+    def job(
+        ctx,
+        items: "list[Item]",
+        to: Address,
+        ids: dict[str, UUID],
+        when: datetime | None,
+        mode: Literal["a"],
+        n: Annotated[int, "How many", {"minimum": 1}],
+    ): ...
+
+    values = {
+        "items": [Item(Decimal("1.10"), Size.LARGE), Item(Decimal(2))],
+        "to": {"city": "Ulm"},
+        "ids": {"a": UUID(int=1)},
+        "when": datetime.now(UTC),
+        "mode": "a",
+        "n": 1,
+    }
+    stored = job.run(**values)["parameters"]
+    assert {name: job.parameters[name].decode(value) for name, value in stored.items()} == values
+    with pytest.raises(ApiError) as rejected:
+        job.run(items=[{"price": "free"}], to={}, ids={"a": "b"}, when="soon", mode="b", n=0)
+    assert {error["pointer"].split("/")[2] for error in rejected.value.errors} == values.keys()
+
+
+def unsupported(ctx, value: complex): ...
+def ambiguous(ctx, value: date | str): ...
+
+
+@pytest.mark.parametrize(
+    ("options", "function", "message"),
+    [
+        ({"retries": 3}, nothing, "unknown options: retries"),
+        ({"cron": "@daily", "every": 5}, nothing, "only one of"),
+        ({"timezone": "UTC"}, nothing, "timezone needs cron"),
+        ({"labels": {"app": "other"}}, nothing, "cannot contain app"),
+        ({"name": "taken"}, nothing, "declared twice"),
+        ({}, lambda: None, "must take the context"),
+        ({}, lambda ctx, **rest: None, "parameter rest"),
+        ({}, lambda ctx, delay: None, "rename the parameter delay"),
+        ({}, unsupported, "parameter value of unsupported"),
+        ({}, ambiguous, "cannot be distinguished"),
+    ],
+)
+def test_a_wrong_declaration_is_rejected(options, function, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        app_with("wrong", taken=nothing).task(**options)(function)
