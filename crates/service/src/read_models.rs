@@ -182,7 +182,8 @@ pub trait ReadModels: Send + Sync + 'static {
         Ok(0)
     }
     /// Returns ordered ranges of sequence numbers that contain all of a tenant's events after `after` that
-    /// settle an occurrence in the range or change a schedule.
+    /// settle an occurrence in the range or change a schedule. They also contain the records of timers that are due in
+    /// the range, even before `after`.
     ///
     /// # Errors
     /// [`HistoryError`].

@@ -30,7 +30,8 @@ fn minimal(name: &str) -> Value {
         "once" => json!({ "type": name, "at": "2100-01-01T00:00:00Z" }),
         "event" => json!({ "type": name, "name": "built" }),
         "after" => json!({ "type": name, "tasks": [TaskId(1).to_string()] }),
-        "manual" => json!({ "type": name }),
+        "manual" | "timer" => json!({ "type": name }),
+        "per_key" => json!({ "parameter": "customer", "max_concurrent": 1, "rate": "1/s" }),
         "http" => json!({ "type": name, "url": "https://runner.example/" }),
         "process" => json!({ "type": name, "program": "/usr/bin/true" }),
         "container" => json!({ "type": name, "image": "docker.io/library/alpine:3.20" }),
@@ -54,6 +55,11 @@ fn with_defaults(task: &Value) -> Value {
         manages_cluster: false,
         audits: false,
     };
+    let mut task = task.clone();
+    if task.get("per_key").is_some() {
+        task["parameters"] = json!({ "customer": { "type": "string" } });
+        task["overlap"] = json!("allow");
+    }
     let text = task.to_string();
     let node = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
     let valid = tasks::check(node, "", &context)

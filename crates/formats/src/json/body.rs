@@ -104,6 +104,7 @@ macro_rules! request_body {
     };
 
     (@key r#do) => { "do" };
+    (@key r#in) => { "in" };
     (@key $field:ident) => { stringify!($field) };
 
     (@read $fields:ident $errors:ident $field:ident optional($reader:expr)) => {

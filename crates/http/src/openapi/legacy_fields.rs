@@ -53,11 +53,12 @@ pub(super) fn add_to(schemas: &mut Value) {
     schemas["CircuitBreaker"]["required"] = json!(["failure_threshold", "open_for"]);
     // Response fields may be sent back, and are ignored.
     for (sent, returned, names) in [
-        ("PoolCapacity", "Pool", ["held_by", "waiting_by"]),
-        ("LimitCapacity", "Limit", ["running_by", "waiting_by"]),
+        ("PoolCapacity", "/Pool/allOf/1", ["held_by", "waiting_by"]),
+        ("LimitCapacity", "/Limit", ["running_by", "waiting_by"]),
     ] {
         for name in names {
-            let field = schemas[returned]["allOf"][1]["properties"][name].clone();
+            let field =
+                schemas.pointer(&format!("{returned}/properties/{name}")).cloned().unwrap_or_default();
             schemas[sent]["properties"][name] = field;
         }
     }
