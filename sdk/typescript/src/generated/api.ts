@@ -4835,6 +4835,10 @@ export interface components {
              * @example 100/s
              */
             rate?: string | null;
+            /** @description The running executions; at most 100 are listed. */
+            running_by?: components["schemas"]["Holder"][];
+            /** @description The waiting executions in queue order; at most 100 are listed. */
+            waiting_by?: components["schemas"]["Holder"][];
         };
         /**
          * @description What a limit applies to.
