@@ -92,7 +92,11 @@ pub(crate) fn configuration(options: &Options) -> Result<openraft::Config, Optio
         heartbeat_interval: milliseconds(options.heartbeat),
         election_timeout_min: milliseconds(options.election_min),
         election_timeout_max: milliseconds(options.election_max),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_entries),
+        snapshot_policy: match options.snapshot_amortized {
+            // The supervisor triggers them.
+            true => SnapshotPolicy::Never,
+            false => SnapshotPolicy::LogsSinceLast(options.snapshot_entries),
+        },
         max_in_snapshot_log_to_keep: options.log_entries_kept,
         replication_lag_threshold: options.snapshot_entries.saturating_add(options.log_entries_kept),
         purge_batch_size: 1,

@@ -23,16 +23,25 @@ use crate::failure::{Failure, Latch};
 use crate::identity::Open;
 use crate::log::payload_bytes;
 use crate::member::{Member, NodeId};
+use crate::options::Options;
 use crate::replicated::{CommittedEntry, Frozen, Replicated};
 use crate::runtime;
 use crate::snapshot::{
     Content, Handle, Head, Reader, SnapshotError, SnapshotStore, Stored, Writer, both_names, duplicate,
 };
 
+/// The weight of an entry beside its commands, when the log is compared with a snapshot. Even an empty entry
+/// takes memory in the log's index, and time at a restart.
+const ENTRY_WEIGHT_BYTES: u64 = 1_024;
+
 /// The state machine's progress, shared with the rest of the group.
 pub(crate) struct Progress {
     applied: watch::Sender<u64>,
+    /// Bytes of commands applied since the last snapshot began.
     unsaved_bytes: AtomicU64,
+    unsaved_entries: AtomicU64,
+    /// The size of the last snapshot that was built or installed.
+    snapshot_bytes: AtomicU64,
     snapshots_built: AtomicU64,
     disks: Mutex<BTreeMap<NodeId, u128>>,
 }
@@ -42,6 +51,8 @@ impl Progress {
         Arc::new(Self {
             applied: watch::channel(0).0,
             unsaved_bytes: AtomicU64::new(0),
+            unsaved_entries: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
             snapshots_built: AtomicU64::new(0),
             disks: Mutex::new(BTreeMap::new()),
         })
@@ -51,9 +62,22 @@ impl Progress {
         self.applied.subscribe()
     }
 
-    /// Bytes of commands applied since the last snapshot began.
-    pub(crate) fn unsaved_bytes(&self) -> u64 {
-        self.unsaved_bytes.load(Ordering::Relaxed)
+    /// Whether the supervisor should trigger a snapshot. Without amortization, openraft counts the entries.
+    pub(crate) fn is_snapshot_due(&self, options: &Options) -> bool {
+        let bytes = self.unsaved_bytes.load(Ordering::Relaxed);
+        if !options.snapshot_amortized {
+            return bytes > options.snapshot_bytes;
+        }
+        let entries = self.unsaved_entries.load(Ordering::Relaxed);
+        // This makes the cost per command independent of the state's size, and keeps a restart linear in it.
+        let is_amortized =
+            bytes + entries * ENTRY_WEIGHT_BYTES >= self.snapshot_bytes.load(Ordering::Relaxed) / 2;
+        is_amortized && (bytes > options.snapshot_bytes || entries >= options.snapshot_entries)
+    }
+
+    fn reset_unsaved(&self) {
+        self.unsaved_bytes.store(0, Ordering::Relaxed);
+        self.unsaved_entries.store(0, Ordering::Relaxed);
     }
 
     /// How many snapshots this node has written since it started.
@@ -169,6 +193,7 @@ impl RaftStateMachine<Consensus> for Machine {
         while let Some((entry, responder)) = entries.try_next().await? {
             let responses = self.apply_entry(&entry).await?;
             self.progress.unsaved_bytes.fetch_add(payload_bytes(&entry.payload), Ordering::Relaxed);
+            self.progress.unsaved_entries.fetch_add(1, Ordering::Relaxed);
             self.applied_through(Some(entry.log_id));
             if let Some(responder) = responder {
                 responder.send(responses);
@@ -182,7 +207,7 @@ impl RaftStateMachine<Consensus> for Machine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        self.progress.unsaved_bytes.store(0, Ordering::Relaxed);
+        self.progress.reset_unsaved();
         let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
         Builder {
             head: Head { meta, disks: self.progress.disks() },
@@ -202,13 +227,14 @@ impl RaftStateMachine<Consensus> for Machine {
             content: snapshot.content().clone(),
         };
         let installed = runtime::blocking(move || Ok(work.run())).await?;
-        let head = installed.map_err(|error| self.install_failed(error))?;
+        let (head, bytes) = installed.map_err(|error| self.install_failed(error))?;
+        self.progress.snapshot_bytes.store(bytes, Ordering::Relaxed);
         *self.progress.disks.lock() = head.disks;
         self.membership = head.meta.last_membership;
         let index = head.meta.last_log_id.map_or(0, |id| id.index);
         let membership = self.membership.membership().clone();
         self.notify_membership(index, &membership);
-        self.progress.unsaved_bytes.store(0, Ordering::Relaxed);
+        self.progress.reset_unsaved();
         self.applied_through(head.meta.last_log_id);
         Ok(())
     }
@@ -299,21 +325,23 @@ struct Installation {
 }
 
 impl Installation {
-    fn run(self) -> Result<Head, InstallError> {
+    /// Returns the snapshot's head and its size in bytes.
+    fn run(self) -> Result<(Head, u64), InstallError> {
         match &self.content {
             Content::Published { store, stored } => {
                 if !Arc::ptr_eq(store, &self.snapshots) {
                     self.copy(store, stored)?;
                 }
-                self.restore(store.open(stored)?)
+                Ok((self.restore(store.open(stored)?)?, stored.bytes))
             }
             Content::Received(cell) => {
                 let Some(unpublished) = cell.lock().take() else {
                     return Err(io::Error::other("a received snapshot was installed twice").into());
                 };
                 let head = self.restore(unpublished.open()?)?;
-                duplicate(&*self.snapshots, &unpublished.publish(&self.name)?)?;
-                Ok(head)
+                let stored = unpublished.publish(&self.name)?;
+                duplicate(&*self.snapshots, &stored)?;
+                Ok((head, stored.bytes))
             }
         }
     }
@@ -380,6 +408,7 @@ impl RaftSnapshotBuilder<Consensus> for Builder {
             duplicate(&*snapshots, &stored).map(|()| stored)
         });
         let stored = published.await.map_err(failed)?;
+        self.progress.snapshot_bytes.store(stored.bytes, Ordering::Relaxed);
         self.progress.snapshots_built.fetch_add(1, Ordering::Release);
         let snapshot = Handle::published(self.snapshots.clone(), stored);
         Ok(Snapshot { meta: self.head.meta.clone(), snapshot })

@@ -25,6 +25,8 @@ pub struct Options {
     pub snapshot_entries: u64,
     /// Bytes of commands after which a snapshot is taken, if that comes first.
     pub snapshot_bytes: u64,
+    /// Whether a snapshot also waits until the log has grown by half the size of the previous one.
+    pub snapshot_amortized: bool,
     /// Entries kept in the log although a snapshot covers them, so that a slightly lagging follower needs no
     /// snapshot. Keep it generous: purging close to the applied index is openraft's least tested path.
     pub log_entries_kept: u64,
@@ -75,6 +77,7 @@ impl Options {
             election_max: Duration::from_millis(400),
             snapshot_entries: 20_000,
             snapshot_bytes: 128 << 20,
+            snapshot_amortized: false,
             log_entries_kept: 5_000,
             log_file_bytes: 4 << 20,
             log_cache_bytes: 2 << 20,

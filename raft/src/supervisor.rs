@@ -76,7 +76,7 @@ impl Supervisor {
         }
     }
 
-    /// Probes the core's liveness, and triggers a snapshot when enough bytes were applied since the last one.
+    /// Probes the core's liveness, and triggers a snapshot when one is due.
     async fn probe(&self) {
         let mut missed_probes = 0;
         let mut joint_entry = None;
@@ -95,7 +95,7 @@ impl Supervisor {
                 self.core_ended("it does not respond");
                 return;
             }
-            if self.progress.unsaved_bytes() > self.options.snapshot_bytes {
+            if self.progress.is_snapshot_due(&self.options) {
                 // A core that cannot be reached is noticed by the next probe.
                 let _ = self.raft.trigger().snapshot().await;
             }

@@ -18,6 +18,8 @@ const EXAMPLES: &[&str] = &[
     "node.listen_peer",
     "node.public_url",
     "node.labels",
+    "raft.snapshot_entries",
+    "raft.snapshot_bytes",
     "security.trusted_proxies",
     "security.issuer",
     "security.audience",

@@ -107,6 +107,8 @@ pub struct RaftConfig {
     pub snapshot_entries: u64,
     /// Bytes of commands that trigger a snapshot.
     pub snapshot_bytes: u64,
+    /// Whether snapshots become rarer as the state grows. Setting either threshold turns this off.
+    pub snapshot_amortized: bool,
     /// Number of log entries kept after a snapshot.
     pub log_entries_kept: u64,
     /// Size of the in-memory log cache.

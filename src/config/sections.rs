@@ -241,6 +241,7 @@ fn raft(section: &Section, errors: &mut ConfigFieldErrors) -> RaftConfig {
         election_max,
         snapshot_entries: reader.number("snapshot_entries", 20_000, 100..=100_000_000),
         snapshot_bytes: reader.number("snapshot_bytes", 128 << 20, 1 << 20..=16 << 30),
+        snapshot_amortized: section.get("snapshot_entries").or(section.get("snapshot_bytes")).is_none(),
         log_entries_kept: reader.number("log_entries_kept", 5_000, 1_000..=100_000_000),
         log_cache_bytes: usize::try_from(cache).unwrap_or(usize::MAX),
     }

@@ -40,6 +40,16 @@ fn check(more: &str, expected: &[&str]) {
 }
 
 #[test]
+fn snapshots_are_amortized_unless_a_threshold_is_set() {
+    let is_amortized =
+        |key| parse(&with(&format!("[raft]\n{key}")), &[]).expect("valid").raft.snapshot_amortized;
+    assert_eq!(
+        ["", "snapshot_entries = 100", "snapshot_bytes = 2000000"].map(is_amortized),
+        [true, false, false]
+    );
+}
+
+#[test]
 fn an_invalid_url_is_quoted_without_its_password() {
     let email = "[email]\nserver = \"smtp://u:hunter2@mail.example?tls=requird\"\nfrom = \"a@example.com\"\n";
     let found = errors(&with(email), &[]).concat();

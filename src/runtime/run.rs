@@ -506,6 +506,7 @@ fn log_options(config: &Config) -> Options {
         election_max: raft.election_max,
         snapshot_entries: raft.snapshot_entries,
         snapshot_bytes: raft.snapshot_bytes,
+        snapshot_amortized: raft.snapshot_amortized,
         log_entries_kept: raft.log_entries_kept,
         log_cache_bytes: raft.log_cache_bytes,
         ..Options::new(&config.cluster)

@@ -77,3 +77,29 @@ async fn a_snapshot_waits_until_derived_data_is_synced() {
     eventually("the log is purged", || node.group.status().purged.is_some_and(|purged| purged > 50)).await;
     cluster.stop_all().await;
 }
+
+/// With a state of 400 KB, a snapshot waits for more than 150 small entries, also after a restart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_amortized_snapshot_waits_until_the_log_has_grown_by_half_its_size() {
+    let mut cluster = Cluster::form(1, Options { snapshot_amortized: true, ..small() }).await;
+    for i in 0..4 {
+        cluster.propose(&i.to_string().repeat(100_000)).await;
+    }
+    let first = cluster.nodes[&1].group.trigger_snapshot().await.unwrap();
+    for round in 0..2 {
+        for i in 0..60 {
+            cluster.propose(&format!("{round}-{i}")).await;
+        }
+        // The absence of a snapshot shows only after a probe.
+        tokio::time::sleep(small().probe * 2).await;
+        assert_eq!(cluster.nodes[&1].group.status().snapshot, Some(first));
+        cluster.stop(1).await;
+        cluster.restart(1).await;
+    }
+    for i in 0..80 {
+        cluster.propose(&i.to_string()).await;
+    }
+    let group = &cluster.nodes[&1].group;
+    eventually("the log is purged", || group.status().purged > Some(first + 150)).await;
+    cluster.stop_all().await;
+}
