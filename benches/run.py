@@ -30,9 +30,12 @@ Row = list[str]
 THROUGHPUT = [
     ("100,000 HTTP calls due at once", "calls --tasks 100000", 3),
     ("the same on three nodes", "calls --nodes 3 --tasks 100000", 3),
+    ("HTTP calls of 100,000 timers due at once", "timer-calls --timers 100000", 3),
+    ("the same with 1,000,000", "timer-calls --timers 1000000", 1),
     ("100,000 no-op tasks due at once", "fires --tasks 100000", 3),
     ("creates", "creates --clients 64 --seconds 5", 3),
     ("creates on three nodes", "creates --nodes 3 --clients 256 --seconds 5", 3),
+    ("setting timers on three nodes", "timer-sets --nodes 3 --clients 256 --seconds 5", 3),
     ("linearizable reads of one task", "reads --clients 64 --seconds 4", 3),
     ("lateness on three nodes", "lateness --nodes 3 --rate 1000 --seconds 8", 3),
     ("failover", "failover --nodes 3 --kills 20", 1),
@@ -43,6 +46,11 @@ LARGE = ("1,000,000 no-op tasks due at once", "fires --tasks 1000000")
 RESOURCES = [
     ("1,000,000 idle tasks", "memory --tasks 1000000", "{bytes_per_task:,.0f} bytes per task"),
     ("restart with 1,000,000 tasks", "restart --tasks 1000000", "ready after {ready_ms:,.0f} ms"),
+    (
+        "10,000,000 pending timers",
+        "timer-scale --timers 10000000 --seconds 30",
+        "{bytes_per_timer:,.0f} bytes each; ready after {ready_ms:,.0f} ms; fires at most {max_ms:,.0f} ms late",
+    ),
     (
         "120,000 executions",
         "storage --rate 1000 --seconds 120",

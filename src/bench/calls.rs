@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use escapement_domain::timestamp::Timestamp;
+
 use super::fires::{completion_timeout, create_due_together, summarize_fires};
 use super::load::{Load, sleep_until};
 use super::report::Report;
@@ -18,6 +20,18 @@ pub(super) async fn measure(load: &Load, tasks: u64, report: &mut Report) -> Res
     let (_, ended_before) = load.execution_counts().await?;
     let definition = |number, due| target.task(&format!("bench call {number}"), due);
     let due = create_due_together(load, tasks, definition, report).await?;
+    await_calls(load, &target, due, ended_before, tasks, report).await
+}
+
+/// Waits for `tasks` calls that are due at one instant, and reports them.
+pub(super) async fn await_calls(
+    load: &Load,
+    target: &Target,
+    due: Timestamp,
+    ended_before: u64,
+    tasks: u64,
+    report: &mut Report,
+) -> Result<(), Failure> {
     sleep_until(due).await;
     load.wait_for_finished(ended_before, tasks, completion_timeout(tasks), POLL).await?;
     let fires = load.fires(due, due, tasks).await?;

@@ -128,10 +128,10 @@ pub(super) fn summarize_fires(
     first_due: Timestamp,
     seen: Option<Timestamp>,
 ) {
-    let mut by_task: BTreeMap<TaskId, u64> = BTreeMap::new();
+    let mut by_occurrence: BTreeMap<(TaskId, Option<u64>), u64> = BTreeMap::new();
     let mut early = 0;
     for fire in fires {
-        *by_task.entry(fire.task).or_default() += 1;
+        *by_occurrence.entry((fire.task, fire.timer)).or_default() += 1;
         early += u64::from(fire.fired_at < fire.scheduled_at);
     }
     let per_second = |last: Option<Timestamp>, count: usize| {
@@ -143,8 +143,8 @@ pub(super) fn summarize_fires(
     report.seconds = last_fire.map_or(0.0, |last| as_f64(last.since(first_due).0) / 1_000.0);
     report.per_second = per_second(last_fire, fires.len());
     report.completed_per_second = per_second(ends.iter().copied().max(), ends.len());
-    report.lost = Some(tasks.saturating_sub(by_task.len() as u64));
-    report.doubled = Some(by_task.values().map(|count| count - 1).sum());
+    report.lost = Some(tasks.saturating_sub(by_occurrence.len() as u64));
+    report.doubled = Some(by_occurrence.values().map(|count| count - 1).sum());
     report.early = Some(early);
 }
 
@@ -155,6 +155,7 @@ mod tests {
     fn fire(task: u128, scheduled_at: i64, fired_at: i64) -> Fire {
         Fire {
             task: TaskId(task),
+            timer: None,
             scheduled_at: Timestamp(scheduled_at),
             fired_at: Timestamp(fired_at),
             begun_at: None,

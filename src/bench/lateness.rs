@@ -54,12 +54,12 @@ pub(super) async fn measure(
 
 /// Milliseconds from the scheduled time to the start of the first attempt. The leader's timestamp alone would
 /// precede the commit.
-fn late_by(fire: &Fire) -> Option<f64> {
+pub(super) fn late_by(fire: &Fire) -> Option<f64> {
     Some(as_f64(fire.begun_at?.max(fire.fired_at).since(fire.scheduled_at).0))
 }
 
 /// The due time of task `number`, at `rate` tasks per second.
-fn due(first: Timestamp, number: u64, rate: u64) -> Timestamp {
+pub(super) fn due(first: Timestamp, number: u64, rate: u64) -> Timestamp {
     Timestamp(first.0 + i64::try_from(u128::from(number) * 1_000 / u128::from(rate)).unwrap_or(i64::MAX))
 }
 
@@ -71,6 +71,7 @@ mod tests {
     fn a_fire_is_late_until_its_attempt_begins() {
         let at = |begun_at| Fire {
             task: escapement_domain::identifier::TaskId(1),
+            timer: None,
             scheduled_at: Timestamp(1_000),
             fired_at: Timestamp(1_001),
             begun_at,

@@ -20,11 +20,11 @@ use crate::command_line::progress::Progress;
 use crate::command_line::system::{self, Stopwatch};
 
 /// Timeout of one bulk request.
-const BULK_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for one page of a list.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Page size.
-const PAGE: usize = 1_000;
+pub(super) const PAGE: usize = 1_000;
 /// Assumed minimum rate of bulk creation.
 const CREATES_PER_SECOND: u64 = 3_000;
 /// Time allowed for creating even a few tasks.
@@ -42,6 +42,7 @@ pub(super) struct Load {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Execution {
     task_id: String,
+    timer_key: Option<String>,
     status: String,
     scheduled_at: String,
     fired_at: Option<String>,
@@ -58,6 +59,8 @@ struct Attempt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fire {
     pub(super) task: TaskId,
+    /// The key of its timer. Benchmarks number their timers.
+    pub(super) timer: Option<u64>,
     pub(super) scheduled_at: Timestamp,
     /// The timestamp that the leader set when it proposed the fire.
     pub(super) fired_at: Timestamp,
@@ -226,6 +229,7 @@ impl Execution {
         let begun = self.attempts.first().map(|attempt| attempt.started_at.as_str());
         Ok(Some(Fire {
             task: self.task_id.parse().map_err(|_| invalid("task_id"))?,
+            timer: self.timer_key.as_deref().and_then(|key| key.parse().ok()),
             scheduled_at: instant(&self.scheduled_at, "scheduled_at")?,
             fired_at: instant(fired_at, "fired_at")?,
             begun_at: begun.map(|text| instant(text, "attempt")).transpose()?,

@@ -13,8 +13,8 @@ use crate::command_line::failure::Failure;
 use crate::command_line::system::Stopwatch;
 
 /// How long nodes may settle before their memory is read.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
-const BYTES_PER_MIB: f64 = 1_048_576.0;
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(5);
+pub(super) const BYTES_PER_MIB: f64 = 1_048_576.0;
 /// Timeout for the first response after the nodes are ready.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -28,6 +28,8 @@ mod soak;
 mod statistics;
 mod storage;
 mod target;
+mod timer_task;
+mod timers;
 mod workflows;
 
 use std::path::PathBuf;
@@ -71,11 +73,14 @@ const EXAMPLES: &str = "Examples:
   escapement bench matrix --tasks 10000
   escapement bench steps --nodes 3
   escapement bench agents --clients 5000
+  escapement bench timer-calls --timers 100000
+  escapement bench timer-sets --nodes 3 --clients 256
+  escapement bench timer-scale --timers 10000000 --seconds 30
   escapement bench soak --nodes 3 --seconds 3600
 
 Prints one JSON object. Fields that a benchmark does not measure are null. `limit` is the hardware baseline, measured in the same run on the same data directory: the latency of a 256-byte write with fdatasync, and of a loopback round trip. `ratio` is `per_second` divided by the disk's sequential sync rate (1,000 / fsync_p50_ms); above 1, the log shares syncs among commands.
 
-In `calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `agents`, `cpu_percent` and `memory_added_mib` are measured while the agents are idle, and `per_second` is the hosts per second of one task that runs on each of them. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
+In `calls` and `timer-calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `agents`, `cpu_percent` and `memory_added_mib` are measured while the agents are idle, and `per_second` is the hosts per second of one task that runs on each of them. In `timer-scale`, `memory_mib` is measured before the restart, and the percentiles and `max_ms` are the lateness of other timers after it, during `snapshots` and `applies`. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
 
 `lost` counts occurrences without an execution and acknowledged tasks that are missing; `doubled` counts duplicates. The exit status is 1 if there are any, if a fire was early, or if a process is left after all executions have finished. It is also 1 if, in `soak`, the file descriptors, threads or memory of a node keep growing; `resources` shows them for each node.
 
@@ -91,18 +96,18 @@ pub struct BenchCommand {
     /// How many nodes to start
     #[arg(long, default_value = "1", value_parser = parse_nodes)]
     nodes: u64,
-    /// Number of tasks to create [calls, fires, memory, restart, running, programs], or of items [matrix]
-    #[arg(long, default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
+    /// Number of tasks to create [calls, fires, memory, restart, running, programs], of items [matrix], or of timers [timer-calls, timer-scale]
+    #[arg(long, visible_alias = "timers", default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
     tasks: u64,
-    /// Number of connections that create tasks or wait for work [creates, idle], or of agents [agents: 5000 by default]
+    /// Number of connections that send requests or wait for work [creates, timer-sets, idle], or of agents [agents: 5000 by default]
     #[arg(long, default_value = "64", default_value_if("bench", "agents", "5000"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=CLIENTS_MAX))]
     clients: u64,
-    /// Fires per second [lateness, storage; soak: 100 by default]
+    /// Fires per second [lateness, storage, timer-scale; soak: 100 by default]
     #[arg(long, default_value = "1000", default_value_if("bench", "soak", "100"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     rate: u64,
-    /// Duration of the run [creates, lateness, idle, storage, steps; soak: 600 by default], or of its idle part [agents: 20 by default]
+    /// Duration of the run [creates, lateness, idle, storage, steps, timer-sets, timer-scale; soak: 600 by default], or of its idle part [agents: 20 by default]
     #[arg(long, default_value = "10", default_value_if("bench", "soak", "600"))]
     #[arg(default_value_if("bench", "agents", "20"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
@@ -150,6 +155,12 @@ enum Bench {
     Steps,
     /// Cost of idle agents, and time to run one task on each of them
     Agents,
+    /// Time to complete the HTTP calls of many timers that are due at the same instant
+    TimerCalls,
+    /// Throughput of single requests that set a timer, over many connections
+    TimerSets,
+    /// Memory, restart time, and lateness during snapshots and applies, with many pending timers
+    TimerScale,
 }
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
@@ -169,6 +180,9 @@ impl BenchCommand {
                 Some("`bench programs` only counts processes of nodes that it started: remove --address")
             }
             Bench::Failover => Some("`bench failover` only kills nodes that it started: remove --address"),
+            Bench::TimerScale => {
+                Some("`bench timer-scale` only kills nodes that it started: remove --address")
+            }
             Bench::Soak => Some("`bench soak` reads /proc of the nodes that it starts: remove --address"),
             Bench::Agents => {
                 Some("`bench agents` only adds agents to nodes that it started: remove --address")
@@ -193,6 +207,9 @@ impl BenchCommand {
             return Err(Failure::Usage(format!(
                 "a task runs on at most {MATRIX_ITEMS_MAX} hosts: lower --clients"
             )));
+        }
+        if self.bench == Bench::TimerScale && self.rate * self.seconds > TASKS_MAX {
+            return Err(Failure::Usage(format!("--rate times --seconds is more than {TASKS_MAX} timers")));
         }
         escapement_executor::take_all_descriptors();
         let report = runtime()?.block_on(async {
@@ -229,6 +246,7 @@ impl BenchCommand {
         let concurrent = matches!(self.bench, Bench::Running | Bench::Programs);
         let slots = concurrent.then_some(self.tasks.min(SLOTS_MAX.into()));
         let slots = slots.or((self.bench == Bench::Soak).then_some(soak::SLOTS));
+        let slots = slots.or((self.bench == Bench::TimerScale).then_some(timers::SLOTS));
         let mut nodes = Nodes::prepare(self.nodes, slots, self.data.as_deref())?;
         let limit = HardwareBaseline::measure(nodes.directory()).await?;
         note(&format!("starting {} node(s) in {}", self.nodes, nodes.directory().display()));
@@ -279,6 +297,14 @@ impl BenchCommand {
                     failover::measure(load, self.kills, nodes, &mut report).await?;
                 }
             }
+            Bench::TimerCalls => timers::measure_calls(load, self.tasks, &mut report).await?,
+            Bench::TimerSets => timers::measure_sets(load, self.clients, self.seconds, &mut report).await?,
+            Bench::TimerScale => {
+                if let Some(nodes) = own.as_deref_mut() {
+                    timers::measure_scale(load, self.tasks, self.rate, self.seconds, nodes, &mut report)
+                        .await?;
+                }
+            }
             Bench::Memory => memory::fill(load, self.tasks, own.as_deref(), &mut report).await?,
             Bench::Restart => {
                 memory::fill(load, self.tasks, own.as_deref(), &mut report).await?;
@@ -289,7 +315,8 @@ impl BenchCommand {
         }
         if let Some(nodes) = own {
             report.memory_mib = report.memory_mib.or_else(|| nodes.memory_mib());
-            report.memory_peak_mib = nodes.memory_peak_mib();
+            report.memory_peak_mib =
+                report.memory_peak_mib.into_iter().chain(nodes.memory_peak_mib()).reduce(f64::max);
         }
         report.finalize();
         Ok(report)

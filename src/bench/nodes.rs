@@ -118,6 +118,24 @@ impl Nodes {
         &self.directory
     }
 
+    /// Makes the nodes take snapshots as often as they can, from their next start on. They must have been
+    /// prepared with `slots`, so that they have a configuration file.
+    pub(super) fn snapshot_constantly(&self) -> Result<(), Failure> {
+        let config = self.directory.join("cluster.toml");
+        fs::read_to_string(&config)
+            .and_then(|text| fs::write(&config, text + "\n[raft]\nsnapshot_entries = 100\n"))
+            .map_err(|error| Failure::file("change", &config, &error))
+    }
+
+    /// The name of the first node's newest snapshot, which is the same for both copies.
+    pub(super) fn newest_snapshot(&self) -> Option<String> {
+        let files = fs::read_dir(self.directory.join("1").join("snapshots")).ok()?.flatten();
+        let names = files.filter_map(|file| file.file_name().into_string().ok());
+        names
+            .filter_map(|name| Some(name.strip_suffix(".snapshot")?.trim_end_matches(".copy").to_owned()))
+            .max()
+    }
+
     /// Starts every stopped node and waits until all are ready.
     pub(super) async fn start(&mut self) -> Result<(), Failure> {
         for node in self.nodes.iter_mut().filter(|node| node.process.is_none()) {

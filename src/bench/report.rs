@@ -13,6 +13,7 @@ pub(super) struct Report {
     pub(super) bench: String,
     pub(super) nodes: u64,
     pub(super) tasks: Option<u64>,
+    pub(super) timers: Option<u64>,
     pub(super) clients: Option<u64>,
     pub(super) rate: Option<u64>,
     /// How long the measured part took.
@@ -20,16 +21,22 @@ pub(super) struct Report {
     pub(super) per_second: Option<f64>,
     pub(super) p50_ms: Option<f64>,
     pub(super) p99_ms: Option<f64>,
+    pub(super) max_ms: Option<f64>,
+    /// Snapshots that the first node finished while lateness was measured.
+    pub(super) snapshots: Option<u64>,
+    /// Atomic applies in the same time.
+    pub(super) applies: Option<u64>,
     pub(super) lost: Option<u64>,
     pub(super) doubled: Option<u64>,
     pub(super) early: Option<u64>,
     /// Requests rejected because a node was busy.
     pub(super) refused: Option<u64>,
-    /// Tasks created per second in bulk, before the measurement.
+    /// Tasks or timers created per second in bulk, before the measurement.
     pub(super) bulk_per_second: Option<f64>,
     /// Executions finished per second, from the due time to the last finish.
     pub(super) completed_per_second: Option<f64>,
     pub(super) bytes_per_task: Option<f64>,
+    pub(super) bytes_per_timer: Option<f64>,
     /// From the start of the processes until every node is ready.
     pub(super) ready_ms: Option<f64>,
     /// From the start of the processes until a linearizable read succeeds.
@@ -75,6 +82,7 @@ impl Report {
             &mut self.bulk_per_second,
             &mut self.completed_per_second,
             &mut self.bytes_per_task,
+            &mut self.bytes_per_timer,
             &mut self.bytes_per_client,
             &mut self.cpu_percent,
             &mut self.ready_ms,

@@ -26,6 +26,8 @@ const RESPONSE_BUFFER_BYTES: usize = 4_096;
 pub(super) enum Call<'a> {
     /// Creates a task with an idempotency key.
     Create { key: &'a str, definition: &'a str },
+    /// Sets a timer. Its key is also the idempotency key.
+    SetTimer { task: &'a str, key: &'a str, body: &'a str },
     /// Reads the task with this id.
     Read(&'a str),
 }
@@ -73,6 +75,9 @@ impl Session {
                     Call::Create { key, definition } => {
                         Request::post(["api", "scheduled-tasks", ""]).key(key)?.body(definition)
                     }
+                    Call::SetTimer { task, key, body } => {
+                        Request::put(["api", "scheduled-tasks", task, "timers", key]).key(key)?.body(body)
+                    }
                     Call::Read(task) => Request::get(["api", "scheduled-tasks", task]),
                 };
                 let (status, wait, body) = client.execute_once(&request).await?;
@@ -106,6 +111,12 @@ async fn exchange(
             "POST /api/scheduled-tasks/ HTTP/1.1\r\n{headers}idempotency-key: {key}\r\ncontent-type: application/json\r\n\
              content-length: {}\r\n\r\n{definition}",
             definition.len()
+        ),
+        Call::SetTimer { task, key, body } => write!(
+            buffer,
+            "PUT /api/scheduled-tasks/{task}/timers/{key} HTTP/1.1\r\n{headers}idempotency-key: {key}\r\n\
+             content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
         ),
         Call::Read(task) => write!(buffer, "GET /api/scheduled-tasks/{task} HTTP/1.1\r\n{headers}\r\n"),
     }?;

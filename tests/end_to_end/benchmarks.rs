@@ -17,3 +17,28 @@ fn the_agents_benchmark_reaches_every_agent_once() {
     assert!(report["cpu_percent"].is_number() && report["memory_added_mib"].is_number(), "{report}");
     assert!(escapement(&["bench", "agents", "--clients", "10001"]).expect(2).err.contains("--clients"));
 }
+
+#[test]
+fn every_timer_of_the_timer_calls_benchmark_reaches_its_target() {
+    let report = escapement(&["bench", "timer-calls", "--timers", "50"]).expect(0).json();
+    assert_eq!([&report["timers"], &report["lost"], &report["doubled"]], [50, 0, 0], "{report}");
+    assert!(report["per_second"].as_f64() > Some(0.0), "{report}");
+}
+
+#[test]
+fn the_timer_sets_benchmark_finds_every_acknowledged_timer() {
+    let report = escapement(&["bench", "timer-sets", "--clients", "2", "--seconds", "1"]).expect(0).json();
+    assert_eq!([&report["lost"], &report["doubled"]], [0, 0], "{report}");
+    assert!(report["timers"].as_u64() > Some(0), "{report}");
+}
+
+#[test]
+fn the_timer_scale_benchmark_finds_every_timer_after_the_restart() {
+    let arguments = ["bench", "timer-scale", "--timers", "1100", "--rate", "50", "--seconds", "2"];
+    let report = escapement(&arguments).expect(0).json();
+    assert_eq!([&report["timers"], &report["lost"], &report["doubled"]], [1_100, 0, 0], "{report}");
+    assert!(report["applies"].as_u64() > Some(0), "{report}");
+    for field in ["bytes_per_timer", "ready_ms", "max_ms", "snapshots"] {
+        assert!(report[field].is_number(), "{field}: {report}");
+    }
+}
