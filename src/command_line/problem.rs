@@ -74,6 +74,8 @@ impl Problem {
             }
             403 if self.detail.contains("(not_requester)") => "ask another person to approve it",
             403 => "use a token with that role: `escapement token mint --role …`",
+            404 if self.code == "no_such_timer" => "see what is pending with `escapement timer list TASK`",
+            409 if self.code == "timer_fired" => "check it with `escapement execution show ID`",
             404 => return self.not_found_advice(),
             409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",
             409 if self.code == "task_awaited" => {

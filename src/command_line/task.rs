@@ -330,6 +330,7 @@ pub(super) fn changed(what: &str, task: &Task, zone: Zone) -> String {
     let next = match (&task.next_fire_at, ping_period(task)) {
         (Some(_), Some(period)) => format!("expects {}", ping_schedule(period)),
         (Some(next), None) => format!("fires next at {} ({})", short_time(next, zone), zone.name()),
+        (None, _) if task.definition.trigger.kind == "timer" => "runs when a timer is due".into(),
         (None, _) => "not scheduled".into(),
     };
     let notice = recall_notice(task, zone);

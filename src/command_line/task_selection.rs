@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::received::Task;
+use escapement_responses::timers::Timer;
 use escapement_service::schedules::occurrence_input::Pause;
 use serde::Serialize;
 use serde_json::json;
@@ -77,6 +79,7 @@ impl TaskOperation {
             Self::Resume => Request::post(task.path(&["resume"])),
             Self::Delete => {
                 warn_of_loan(task, client).await;
+                warn_of_timers(task, client).await;
                 Request::delete(task.path(&[]))
             }
         };
@@ -128,6 +131,13 @@ pub(super) async fn warn_of_loan(task: ResolvedTask, client: &Client) {
             visible(&loan.host),
             loan.until
         ));
+    }
+}
+
+async fn warn_of_timers(task: ResolvedTask, client: &Client) {
+    let first = Request::get(task.path(&["timers"])).query("limit", Some(1));
+    if client.fetch::<List<Timer>>(&first).await.is_ok_and(|pending| !pending.items.is_empty()) {
+        note("warning: deleting the task drops its pending timers");
     }
 }
 

@@ -138,3 +138,18 @@ fn a_task_keeps_its_executions_longer_than_its_node() {
     until("the later execution is pruned", || executions(&api, &other).is_empty());
     await_status(&api, &kept, "succeeded");
 }
+
+#[test]
+fn changes_that_harm_pending_timers_are_warned_of() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    api.create(&noop("remind", &by_timer()));
+    set(&api, "a", &json!({ "in": "1h" })).expect(201);
+    let changed = json!({ "tasks": [with_order(noop("remind", &by_timer()))] });
+    let applied = api.post("/api/scheduled-tasks/apply", &changed).expect(200);
+    assert!(
+        applied["warnings"].to_string().contains("`order` changes while timers are pending"),
+        "{applied}"
+    );
+    assert!(run_cli(&api, &["task", "delete", "remind"], None).err.contains("drops its pending timers"));
+}

@@ -23,7 +23,7 @@ const DESCRIPTIONS: [(&str, &str); 25] = [
     ("ChannelReencrypted", "A notification's channel was encrypted with another master key."),
     ("HookReencrypted", "A hook's credentials were encrypted with another master key."),
     ("LimitDeleted", "A concurrency limit was deleted."),
-    ("LimitPut", "A concurrency limit was created, or its capacity changed."),
+    ("LimitPut", "A limit was created, or its concurrency or rate changed."),
     (
         "LoanEnded",
         "A loan was returned or written off. The cluster fires the task's occurrences after `until`.",

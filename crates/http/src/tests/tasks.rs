@@ -44,9 +44,9 @@ async fn a_task_is_returned_in_the_documented_shape() {
         "next_fire_at": "2026-03-02T01:00:00.000Z", "last_execution": null
     });
     // More fields would exceed the recursion limit of `json!`.
-    expected["hosts"] = json!(null);
-    expected["lost_after"] = json!(null);
-    expected["offline"] = json!(null);
+    for field in ["hosts", "lost_after", "offline", "per_key", "delete_after", "keep_executions"] {
+        expected[field] = json!(null);
+    }
     assert_eq!(task, expected);
     assert_eq!(api.get(&path_of(&task)).await.expect(200), expected);
     assert!(text(&task, "id").parse::<uuid::Uuid>().is_ok_and(|id| id.get_version_num() == 7));

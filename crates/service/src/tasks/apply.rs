@@ -120,7 +120,9 @@ impl TaskService<'_> {
         }
         for (_, change) in &changes.items {
             if let TaskChangeRequest::Update { task, definition, .. } = change {
-                let found = self.recall_warning(caller, *task);
+                let found = self
+                    .recall_warning(caller, *task)
+                    .or_else(|| self.timer_service().change_warning(caller, *task, definition));
                 warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
             }
         }

@@ -5,11 +5,13 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_documents::tasks::is_required_parameter;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
 use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{
     FORMAT, NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
@@ -157,6 +159,23 @@ impl TimerService<'_> {
         limit: usize,
     ) -> Result<Vec<Timer>, ServiceError> {
         self.read(caller, task, |pending| pending.after(after).take(limit).cloned().collect()).await
+    }
+
+    /// Warns that a new definition may reject the values of pending timers.
+    pub(crate) fn change_warning(self, caller: &Caller, task: TaskId, new: &Definition) -> Option<String> {
+        let task = self.task_service().find_task(caller.tenant(), task)?;
+        let count =
+            self.deps.machine.read(|replica| Some(replica.pending_timers(task.tenant, task.id)?.count()))?;
+        let old = task.definition.open_definition().ok()?.parameters;
+        let (name, _) = new.parameters.iter().find(|(name, new)| match old.get(*name) {
+            Some(old) => {
+                old.schema != new.schema || is_required_parameter(new) && !is_required_parameter(old)
+            }
+            None => is_required_parameter(new),
+        })?;
+        Some(format!(
+            "the parameter `{name}` changes while timers are pending ({count}); those without a valid value will fail"
+        ))
     }
 
     async fn read<T: Default>(
