@@ -62,16 +62,6 @@ fn program_output_is_stored_by_stream() {
 }
 
 #[test]
-fn programs_are_started_by_the_small_launcher() {
-    let development = Development::start();
-    let api = development.api();
-    let id = run(&api, &api.create_id(&script("parent", &manual(), "readlink /proc/$PPID/exe")));
-    await_status(&api, &id, "succeeded");
-    let parent = output(&api, &id, "stdout");
-    assert!(parent.contains("/escapement-launcher"), "{parent}");
-}
-
-#[test]
 fn resource_usage_is_stored_with_the_attempt() {
     let development = Development::start();
     let api = development.api();

@@ -1,4 +1,4 @@
-//! The launcher between a node and a program: `escapement launch-process`, or a smaller [`executable`].
+//! The launcher between a node and a program: this binary, run as `escapement launch-process`.
 //!
 //! It has two stages. The *guardian* is the node's child. It starts the program in its own process group and
 //! waits for it. On a stop request it sends SIGTERM to the group and waits for all of it. If the program
@@ -15,7 +15,6 @@
 
 mod collect;
 mod descendants;
-mod executable;
 mod group;
 mod memory;
 mod starter;
@@ -51,7 +50,6 @@ use super::{descriptors, umask};
 use collect::WorkingDirectory;
 pub(crate) use collect::{Collected, Wanted};
 use descendants::{ProcessTree, await_end, await_others, running};
-pub(crate) use executable::LauncherExecutable;
 use group::Group;
 
 /// The hidden subcommand.
@@ -186,10 +184,6 @@ pub fn launch_process(mut arguments: impl Iterator<Item = OsString>) -> ExitCode
     match arguments.next() {
         None => guard(),
         Some(stage) if stage == START => starter::start(arguments),
-        Some(stage) if stage == executable::PRINT_FINGERPRINT => {
-            println!("{}", executable::fingerprint());
-            ExitCode::SUCCESS
-        }
         Some(_) => {
             eprintln!("escapement {LAUNCH_PROCESS} is internal: only a node may run it");
             ExitCode::from(2)
@@ -279,9 +273,6 @@ fn supervise(
 ) -> io::Result<GuardianMessage> {
     // A process id fits, and is not zero.
     let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(Errno::RANGE)?;
-    // Sent first, because the node needs it if this process is killed. If the node is already gone, the reader
-    // thread reports it.
-    let _ = send_message(node, &GuardianMessage::Started(group.as_raw_nonzero().get()));
     if let (Some(mut stdin), Some(text)) = (child.stdin.take(), launch.stdin.clone()) {
         // The program need not read its input. Its exit closes the pipe.
         thread(move || drop(stdin.write_all(text.as_bytes())))?;
@@ -312,6 +303,8 @@ fn supervise(
         }
         let _ = event_sender.send(GuardianEvent::NodeGone);
     })?;
+    // If the node is already gone, the reader thread reports it.
+    let _ = send_message(node, &GuardianMessage::Started(group.as_raw_nonzero().get()));
     let mut timeout = Duration::from_millis(launch.last_resort_ms);
     let mut message = events.recv_timeout(timeout);
     while let Ok(GuardianEvent::Stop(grace)) = message {

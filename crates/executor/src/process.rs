@@ -42,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
 use super::junit::ReportReader;
-use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, LauncherExecutable, Stop};
+use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
@@ -96,7 +96,6 @@ struct Inner {
     starting: Arc<Semaphore>,
     work: PathBuf,
     launcher: LauncherCommand,
-    executable: LauncherExecutable,
     clock: Arc<dyn Clock>,
     exchange: OnceLock<Arc<dyn ArtifactExchange>>,
 }
@@ -127,9 +126,8 @@ impl ProcessExecutor {
         let rules = Reloadable::new(ResolvedRules::new(rules, &work)?);
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let starting = Arc::new(Semaphore::new(processors * STARTING_PER_PROCESSOR));
-        let executable = LauncherExecutable::find();
         let (groups, exchange) = (Cgroups::take_over(), OnceLock::new());
-        Ok(Self(Arc::new(Inner { rules, groups, starting, work, launcher, executable, clock, exchange })))
+        Ok(Self(Arc::new(Inner { rules, groups, starting, work, launcher, clock, exchange })))
     }
 
     /// Lets programs keep artifacts and read those of earlier steps. Only the first call has an effect.
@@ -347,7 +345,7 @@ impl Attempt {
         let (here, there) = UnixStream::pair()?;
         let there = there.into_std()?;
         there.set_nonblocking(false)?;
-        let guardian = Command::new(inner.executable.path())
+        let guardian = Command::new("/proc/self/exe")
             .arg0("escapement")
             .args(&inner.launcher.arguments)
             .env_clear()
