@@ -127,8 +127,12 @@ impl Route {
             (Decision::Admitted, Reads::AgentKey) => false,
             (Decision::Forbidden, _) => status == 403,
             (Decision::Hidden, _) => status == 404,
-            // The fixture's execution has no artifact and is no approval.
-            (Decision::Admitted, Reads::Bearer) if self.name == "download_artifact" => status == 404,
+            // The fixture's execution has no artifact and is no approval, and its task has no timer.
+            (Decision::Admitted, Reads::Bearer)
+                if matches!(&*self.name, "download_artifact" | "get_timer") =>
+            {
+                status == 404
+            }
             (Decision::Admitted, Reads::Bearer) if self.name == "get_approval" => status == 409,
             (Decision::Admitted, Reads::Bearer) if self.is_lookup() || self.name == "get_metrics" => {
                 status == 200
