@@ -5,29 +5,42 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::agent::Ledger;
+use escapement_actors::ports::Clock as _;
 use escapement_domain::identifier::TaskId;
+use escapement_domain::timestamp::Timestamp;
+use escapement_node::clock::SystemClock;
 use escapement_security::write_secret;
 
 use super::journal::{PRIVATE, create_directory};
+
+/// The file with the time at which the ledger was created.
+const CREATED_FILE: &str = "created";
 
 /// The [`Ledger`] of a real host.
 #[derive(Debug)]
 pub(crate) struct DiskLedger {
     directory: PathBuf,
+    created_at: Timestamp,
 }
 
 impl DiskLedger {
     /// Opens the ledger below `root`, which the caller has locked.
     pub(crate) fn open(root: &Path) -> io::Result<Self> {
-        let ledger = Self { directory: root.join("loans") };
-        create_directory(&ledger.directory, PRIVATE)?;
+        let directory = root.join("loans");
+        create_directory(&directory, PRIVATE)?;
+        let created = directory.join(CREATED_FILE);
+        let stored = fs::read_to_string(&created).ok().and_then(|text| Timestamp::parse(&text).ok());
+        let ledger = Self { directory, created_at: stored.unwrap_or_else(|| SystemClock.now()) };
+        if stored.is_none() {
+            write_secret(&created, ledger.created_at.to_string().as_bytes())?;
+        }
         File::open(root)?.sync_all()?;
         // An unreadable ledger must not pass for an empty one.
         ledger.tasks()?;
         Ok(ledger)
     }
 
-    /// Other names are temporary files.
+    /// Other names are [`CREATED_FILE`] and temporary files.
     fn tasks(&self) -> io::Result<Vec<TaskId>> {
         let names: io::Result<Vec<_>> =
             fs::read_dir(&self.directory)?.map(|it| Ok(it?.file_name())).collect();
@@ -64,6 +77,10 @@ impl Ledger for DiskLedger {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => File::open(&self.directory)?.sync_all(),
         }
+    }
+
+    fn created_at(&self) -> Timestamp {
+        self.created_at
     }
 }
 

@@ -109,7 +109,7 @@ fn a_host_that_lost_its_ledger_repeats_no_occurrence() {
     await_starts(&file, 2);
 
     agent.process.kill();
-    agent.files_containing("tee -a").iter().for_each(|loan| fs::remove_file(loan).expect("removed"));
+    fs::remove_dir_all(agent.files_containing("tee -a")[0].parent().expect("the ledger")).expect("removed");
     cluster.restart(1);
     agent.restart_as(&cluster, |command| command);
     await_starts(&file, 3);

@@ -65,11 +65,12 @@ impl Loans {
         Self { ledger, supervisors, clock, report, entries, loaded_at, exchanged, decided }
     }
 
-    /// The entry of a task that the ledger lacks. Its file may have been deleted, so any occurrence from before this
-    /// process may have started.
+    /// The entry of a task that the ledger lacks. Occurrences may have started under an earlier ledger that was
+    /// deleted. The ledger is not newer than this process, whatever the clock said when it was created.
     fn new_entry(&self, task: TaskId) -> Borrowed {
         let uptime = self.clock.monotonic().saturating_sub(self.loaded_at);
-        Borrowed::empty(task, self.clock.now().minus(Span(u64::try_from(uptime.as_millis()).unwrap_or(0))))
+        let started = self.clock.now().minus(Span(u64::try_from(uptime.as_millis()).unwrap_or(0)));
+        Borrowed::empty(task, self.ledger.created_at().min(started))
     }
 
     pub(super) fn now(&self) -> Timestamp {

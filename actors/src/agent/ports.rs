@@ -8,6 +8,7 @@ use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
 };
 use escapement_domain::identifier::TaskId;
+use escapement_domain::timestamp::Timestamp;
 use futures::future::BoxFuture;
 
 /// The cluster, through whichever node responds.
@@ -86,4 +87,8 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// The entry may still exist.
     fn remove(&self, task: TaskId) -> io::Result<()>;
+    /// The time before which it has no record. The default is for a ledger that cannot be lost.
+    fn created_at(&self) -> Timestamp {
+        Timestamp::MIN
+    }
 }
