@@ -62,13 +62,23 @@ impl Owner {
         }
         self.pid_namespace == own.pid_namespace
             && (test_kill_process(self.pid) == Err(Errno::SRCH)
+                || is_zombie(self.pid)
                 || start_time(self.pid).is_some_and(|found| found != self.start_time))
     }
 }
 
 fn start_time(pid: Pid) -> Option<u64> {
+    stat_field(pid, START_TIME_FIELD)
+}
+
+/// An orphan stays in the process table until init gets to it.
+fn is_zombie(pid: Pid) -> bool {
+    stat_field(pid, 0) == Some('Z')
+}
+
+fn stat_field<T: std::str::FromStr>(pid: Pid, position: usize) -> Option<T> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    stat.rsplit_once(')')?.1.split_whitespace().nth(START_TIME_FIELD)?.parse().ok()
+    stat.rsplit_once(')')?.1.split_whitespace().nth(position)?.parse().ok()
 }
 
 /// The label of the containers of this machine and user. Machines that share an engine have different boot
@@ -96,5 +106,18 @@ mod tests {
         assert!(earlier.has_exited(&own), "its process id was reused");
         assert!(Owner { boot: "earlier".into(), ..own.clone() }.has_exited(&own));
         assert!(!Owner { pid_namespace: own.pid_namespace + 1, ..earlier }.has_exited(&own));
+    }
+
+    #[test]
+    fn an_owner_has_exited_before_it_is_reaped() {
+        use rustix::process::{WaitId, WaitIdOptions, waitid};
+
+        let own = Owner::current().expect("readable");
+        let mut child = std::process::Command::new("/bin/true").spawn().expect("started");
+        let pid = Pid::from_child(&child);
+        waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("exited");
+        let owner = Owner { pid, start_time: start_time(pid).expect("listed"), ..own.clone() };
+        assert!(owner.has_exited(&own));
+        child.wait().expect("reaped");
     }
 }
