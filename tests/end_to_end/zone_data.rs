@@ -54,6 +54,11 @@ fn newer_zone_data_replans_every_affected_task_through_the_log() {
     let events = replanned(&api, &affected);
     assert_eq!((events.len(), &events[0]["data"]["next_fire_at"]), (1, &json!(BY_NEWER)), "{events:?}");
     assert!(replanned(&api, &unaffected).is_empty(), "its zone did not change");
+    until("the newer data is adopted", || {
+        let is_adoption =
+            |it: &Value| it["type"] == "ZoneDataAdopted" && it["data"]["version"] == NEWER_VERSION;
+        api.all("/api/audit/events?tenant=$cluster&limit=1000").iter().any(is_adoption)
+    });
     // Back on the older zone data, the plan from the newer data is kept.
     development.node.kill();
     development.restart();
