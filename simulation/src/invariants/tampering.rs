@@ -6,6 +6,7 @@
 
 mod edits;
 mod loans;
+mod timers;
 mod work;
 
 use std::collections::BTreeSet;
@@ -396,7 +397,7 @@ const GOOD_RUNS: RangeInclusive<u64> = 1..=24;
 #[test]
 fn every_invariant_detects_its_alterations_and_passes_a_good_run() {
     let alterations = [&ALTERATIONS[..], &work::ALTERATIONS].concat();
-    let altered = |name: &str| alterations.iter().any(|(of, ..)| *of == name);
+    let altered = |name: &str| alterations.iter().chain(&timers::ALTERATIONS).any(|(of, ..)| *of == name);
     let blind: Vec<_> = CHECKS.iter().map(|(name, _)| *name).filter(|name| !altered(name)).collect();
     assert!(blind.is_empty(), "nothing is altered for {blind:?}");
     let mut undetected = alterations;
