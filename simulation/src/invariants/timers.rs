@@ -30,7 +30,7 @@ struct KeyState<'a> {
     /// In simulated ms.
     since: u64,
     pending: Option<PendingTimer<'a>>,
-    /// The execution that a late cancellation is told.
+    /// The execution in the response to a late cancellation.
     fired: Option<ExecutionId>,
 }
 
