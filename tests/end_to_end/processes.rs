@@ -229,15 +229,20 @@ fn a_hundred_programs_at_once_leave_nothing_behind_and_no_zombie() {
         let children = leaders.iter().filter_map(child).collect::<Vec<u32>>();
         (children.len() == PROGRAMS).then(|| [leaders, children].concat())
     });
-    let node = development.node.pid();
+    let [(server, _)] = children(development.node.pid())[..] else { panic!("not one fork server") };
+    let server = Pid::from_raw(server.cast_signed()).expect("a process id");
     assert!(pids.iter().all(|&pid| is_process_alive(pid)), "all at once");
-    assert_eq!(children(node).iter().filter(|(_, state)| *state != 'Z').count(), PROGRAMS, "their guardians");
+    assert_eq!(
+        children(server).iter().filter(|(_, state)| *state != 'Z').count(),
+        PROGRAMS,
+        "their guardians"
+    );
     let (cancelled, others) = ids.split_at(PROGRAMS / 2);
     for id in cancelled {
         api.post(&format!("/api/executions/{id}/cancel"), &Value::Null).expect(202);
     }
     cancelled.iter().for_each(|id| drop(await_status(&api, id, "cancelled")));
-    until("only the other programs' guardians are left", || children(node).len() == others.len());
+    until("only the other programs' guardians are left", || children(server).len() == others.len());
     let without_waiting = i32::try_from(OFlags::NONBLOCK.bits()).expect("one bit");
     until("the others end", || {
         // Opening the FIFO releases the programs that wait on it. It fails if none is waiting right now.
@@ -245,7 +250,7 @@ fn a_hundred_programs_at_once_leave_nothing_behind_and_no_zombie() {
         executions(&api, &task).iter().all(|execution| execution["status"] != "running")
     });
     others.iter().for_each(|id| drop(await_status(&api, id, "succeeded")));
-    until("the node has no child, not even a zombie", || children(node).is_empty());
+    until("the fork server has no child, not even a zombie", || children(server).is_empty());
     assert!(!pids.iter().any(|&pid| is_process_alive(pid)), "finished programs leave no processes");
 }
 
@@ -256,7 +261,8 @@ fn programs_die_with_their_node() {
     let task =
         api.create_id(&script("orphan", &manual(), &parent_and_child_script(&development.scratch_dir())));
     run(&api, &task);
-    let pids = pids(&development.scratch_dir());
+    let mut pids = pids(&development.scratch_dir());
+    pids.extend(children(development.node.pid()).into_iter().map(|(fork_server, _)| fork_server));
     development.node.kill();
     until("all processes have exited", || !pids.iter().any(|&pid| is_process_alive(pid)));
 }

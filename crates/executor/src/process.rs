@@ -11,15 +11,14 @@
 mod artifacts;
 mod end;
 mod environment;
+mod fork_client;
 mod pattern;
 mod program;
 mod rules;
 
 use std::io;
 use std::num::NonZero;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,9 +32,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
-use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::process::{Child, Command};
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, pipe};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +48,7 @@ use super::{ExecutorError, failed, failure, items};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{Receiver, fetch_inputs};
 use end::{Stopped, end};
+use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
 use program::Program;
@@ -95,7 +93,7 @@ struct Inner {
     groups: Option<Cgroups>,
     starting: Arc<Semaphore>,
     work: PathBuf,
-    launcher: LauncherCommand,
+    launcher: ForkClient,
     clock: Arc<dyn Clock>,
     exchange: OnceLock<Arc<dyn ArtifactExchange>>,
 }
@@ -127,6 +125,7 @@ impl ProcessExecutor {
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let starting = Arc::new(Semaphore::new(processors * STARTING_PER_PROCESSOR));
         let (groups, exchange) = (Cgroups::take_over(), OnceLock::new());
+        let launcher = ForkClient::new(launcher);
         Ok(Self(Arc::new(Inner { rules, groups, starting, work, launcher, clock, exchange })))
     }
 
@@ -246,11 +245,15 @@ impl Inner {
             failed(error).into()
         };
         let queued_at = self.clock.monotonic();
-        let mut has_inputs = false;
+        let no_guardian = |error: io::Error| format!("cannot start the program's guardian process: {error}");
+        let mut delay_reason = "the artifacts of earlier steps are still being fetched";
         let ready = async {
             let writer = self.prepare_artifacts(program, transcript).await?;
-            has_inputs = true;
-            Ok::<_, String>((writer, Arc::clone(&self.starting).acquire_owned().await.ok()))
+            delay_reason = "too many programs are starting at once";
+            let start_permit = Arc::clone(&self.starting).acquire_owned().await.ok();
+            delay_reason = "the program's guardian process is still starting";
+            let guardian = self.launcher.guardian().await.map_err(no_guardian)?;
+            Ok::<_, String>((writer, start_permit, guardian))
         };
         let ready = tokio::select! {
             biased;
@@ -261,27 +264,23 @@ impl Inner {
             ready = ready => Some(ready),
             () = tokio::time::sleep(timeout.into()) => None,
         };
-        let (writer, start_permit) = match ready {
+        let (writer, start_permit, guardian) = match ready {
             Some(Ok(ready)) => ready,
             Some(Err(error)) => return refuse(error),
             None => {
-                let reason = match has_inputs {
-                    true => "too many programs are starting at once",
-                    false => "the artifacts of earlier steps are still being fetched",
-                };
-                transcript.system(format!("not started within {timeout}: {reason}"));
+                transcript.system(format!("not started within {timeout}: {delay_reason}"));
                 return AttemptEnd::overran(timeout).into();
             }
         };
         // Fetching artifacts and waiting for a start permit count toward the timeout.
         let left = Duration::from(timeout).saturating_sub(self.clock.monotonic().saturating_sub(queued_at));
-        match Attempt::begin(self, program, start_permit, left).await {
+        match Attempt::begin(self, program, guardian, start_permit, left).await {
             Ok(attempt) => {
                 // The guardian is now responsible for the directory.
                 prepared.0 = None;
                 attempt.supervise(left, program.order, cancel, transcript, writer).await
             }
-            Err(error) => refuse(format!("cannot start the program's guardian process: {error}")),
+            Err(error) => refuse(no_guardian(error)),
         }
     }
 
@@ -305,7 +304,9 @@ impl Inner {
 
 /// A running attempt: its guardian and the socket to it. Dropping it makes the guardian kill everything.
 struct Attempt {
-    guardian: Child,
+    guardian: GuardianProcess,
+    /// Standard output and standard error, until they are being copied.
+    output: Option<(pipe::Receiver, pipe::Receiver)>,
     to_guardian: OwnedWriteHalf,
     from_guardian: Lines<BufReader<OwnedReadHalf>>,
     group: Option<Pid>,
@@ -327,10 +328,11 @@ impl Drop for DirectoryGuard<'_> {
 }
 
 impl Attempt {
-    /// Starts the guardian and sends it the launch request.
+    /// Creates the attempt's directory and sends the launch request.
     async fn begin(
         inner: &Inner,
         program: &Program<'_>,
+        guardian: IdleGuardian,
         start_permit: Option<OwnedSemaphorePermit>,
         left: Duration,
     ) -> io::Result<Self> {
@@ -342,25 +344,13 @@ impl Attempt {
             [directory, &run].into_iter().try_for_each(|directory| run_as.own(directory))?;
         }
         let launch = program.launch(inner, left.saturating_add(GRACE_AT_TIMEOUT + GUARDIAN_MARGIN))?;
-        let (here, there) = UnixStream::pair()?;
-        let there = there.into_std()?;
-        there.set_nonblocking(false)?;
-        let guardian = Command::new("/proc/self/exe")
-            .arg0("escapement")
-            .args(&inner.launcher.arguments)
-            .env_clear()
-            .current_dir(directory)
-            .stdin(OwnedFd::from(there))
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()?;
-        let (from_guardian, mut to_guardian) = here.into_split();
+        let (from_guardian, mut to_guardian) = guardian.socket.into_split();
         let mut line = serde_json::to_vec(&launch)?;
         line.push(b'\n');
         to_guardian.write_all(&line).await?;
         Ok(Self {
-            guardian,
+            guardian: guardian.process,
+            output: Some((guardian.stdout, guardian.stderr)),
             to_guardian,
             from_guardian: BufReader::new(from_guardian).lines(),
             group: None,
@@ -380,8 +370,7 @@ impl Attempt {
     ) -> Finished {
         let AttemptOrder { timeout, result_bytes_max, .. } = *order;
         let out_of_time = tokio::time::sleep(left.saturating_add(GRACE_FOR_ARTIFACTS));
-        let pipes = (self.guardian.stdout.take(), self.guardian.stderr.take());
-        let (Some(stdout), Some(stderr)) = pipes else {
+        let Some((stdout, stderr)) = self.output.take() else {
             return failed("the program's output is not piped").into();
         };
         let mut copying = Box::pin(futures::future::join(
@@ -437,7 +426,7 @@ impl Attempt {
             }
         };
         if last.is_none() {
-            self.kill().await;
+            self.kill();
         }
         let writer = writer.filter(|_| last.as_ref().is_some_and(GuardianMessage::is_exit));
         // No process holds the pipes any more, so they reach EOF soon.
@@ -504,14 +493,14 @@ impl Attempt {
     }
 
     /// Kills the process group and the guardian, if the guardian failed to clean up.
-    async fn kill(&mut self) {
+    fn kill(&self) {
         // The guardian does not reap the leader before it exits. After that, the group id stays valid while
         // the group has members, and a process with that id is unrelated.
         if let Some(group) = self.group.filter(|group| !self.has_exited || test_kill_process(*group).is_err())
         {
             let _ = kill_process_group(group, Signal::KILL);
         }
-        let _ = self.guardian.kill().await;
+        self.guardian.kill();
     }
 }
 

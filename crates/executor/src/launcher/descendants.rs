@@ -72,21 +72,16 @@ impl ProcessTree {
     }
 }
 
-/// Waits for a child to exit without reaping it. The zombie keeps its id from being reused.
-pub(super) fn await_end(child: Pid) {
-    while let Err(Errno::INTR) =
-        process::waitid(WaitId::Pid(child), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
-    {}
+/// Whether a child has exited. It is not reaped, because the zombie keeps its id from being reused.
+pub(super) fn has_exited(child: Pid) -> io::Result<bool> {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+    Ok(process::waitid(WaitId::Pid(child), options)?.is_some())
 }
 
-/// Waits for the rest of a group whose leader has exited. Orphans are children of this process.
-pub(super) fn await_others(group: Pid) {
-    let lives = |child: &Process| child.group == Some(group) && !child.is_zombie;
-    while let Ok(children) = children()
-        && children.iter().any(lives)
-    {
-        children.iter().filter(|child| lives(child)).for_each(|child| await_end(child.pid));
-    }
+/// Whether processes remain in a group whose leader has exited. Orphans are children of this process.
+pub(super) fn has_running_members(group: Pid) -> bool {
+    children()
+        .is_ok_and(|children| children.iter().any(|child| child.group == Some(group) && !child.is_zombie))
 }
 
 /// Lists the running descendants of this process by name and id.

@@ -25,13 +25,9 @@ impl Group {
         Ok(group)
     }
 
-    /// Moves this process into a cgroup.
-    pub(super) fn join(path: &Path) -> io::Result<()> {
-        fs::write(path.join("cgroup.procs"), "0")
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
+    /// Moves this process into the cgroup.
+    pub(super) fn join(&self) -> io::Result<()> {
+        fs::write(self.0.join("cgroup.procs"), "0")
     }
 
     /// Whether the OOM killer has killed a process in the cgroup.

@@ -14,13 +14,12 @@ const GROWTH_PER_MS: u64 = 4 << 20;
 /// Bounds of the poll interval.
 const POLL_INTERVAL_MS: std::ops::RangeInclusive<u64> = 5..=1_000;
 
-/// Returns once the descendants of this process use more than `limit` bytes. Polls more often as they approach
-/// the limit.
-pub(super) fn await_excess(limit: u64) {
-    while let Some(left) = limit.checked_sub(used(limit)) {
-        let pause = (left / GROWTH_PER_MS).clamp(*POLL_INTERVAL_MS.start(), *POLL_INTERVAL_MS.end());
-        std::thread::park_timeout(Duration::from_millis(pause));
-    }
+/// Returns `None` if the descendants of this process use more than `limit` bytes. Otherwise returns the time
+/// until the next check, which shrinks as they approach the limit.
+pub(super) fn check(limit: u64) -> Option<Duration> {
+    let left = limit.checked_sub(used(limit))?;
+    let pause = (left / GROWTH_PER_MS).clamp(*POLL_INTERVAL_MS.start(), *POLL_INTERVAL_MS.end());
+    Some(Duration::from_millis(pause))
 }
 
 fn used(limit: u64) -> u64 {

@@ -74,7 +74,6 @@ impl<'a> Program<'a> {
     pub(super) fn launch(&self, inner: &Inner, last_resort: Duration) -> io::Result<Launch> {
         let name = self.directory.file_name().and_then(|name| name.to_str());
         let mut launch = Launch {
-            arguments: inner.launcher.arguments.clone(),
             program: String::new(),
             args: Vec::new(),
             env: BTreeMap::new(),

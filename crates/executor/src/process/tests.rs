@@ -2,15 +2,18 @@
 
 mod artifacts;
 mod containers;
+mod fork_server;
 mod leftovers;
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
 
 use escapement_actors::ports::AttemptFailure;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::task::action::{ProcessAction, ProcessLimits};
 use escapement_domain::timestamp::{Span, Timestamp};
 use tempfile::TempDir;
+use tokio::process::Command;
 
 use super::super::fixtures::{Lines as Captured, as_unprivileged_user, clock, order};
 use super::super::launcher::tests::AS_LAUNCHER;
@@ -42,13 +45,8 @@ struct ProgramRun {
 }
 
 impl ProgramRun {
-    /// The program's output, without the test harness output of the guardian and starter.
     fn stdout(&self) -> Vec<String> {
-        self.captured
-            .of(OutputStream::Stdout)
-            .into_iter()
-            .filter(|line| !line.is_empty() && line != "running 1 test")
-            .collect()
+        self.captured.of(OutputStream::Stdout)
     }
 }
 

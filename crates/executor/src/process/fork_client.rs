@@ -1,0 +1,169 @@
+//! Gets guardians from the fork server, which is started on first use and replaced if it dies or hangs.
+//!
+//! Invariant: a guardian learns its program only after it has responded, so a repeated request cannot start
+//! a program twice.
+
+use std::io;
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream as BlockingStream;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustix::io::{Errno, ioctl_fionbio};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
+use tokio::net::unix::pipe::Receiver;
+
+use super::LauncherCommand;
+use crate::launcher::ForkRequest;
+
+/// This executable, even if its file was replaced.
+const SELF_EXE: &str = "/proc/self/exe";
+/// How long a server may take to respond before it is replaced.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of servers that one request is sent to.
+const TRIES_MAX: u32 = 3;
+/// Poll interval while a server's socket is full, or while it exits.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The number of polls after which a server that does not exit is killed.
+const EXIT_POLLS: u32 = 100;
+
+pub(super) struct ForkClient {
+    command: LauncherCommand,
+    server: Mutex<Option<Arc<Server>>>,
+}
+
+/// A guardian that waits for its launch request. It exits if this is dropped.
+pub(super) struct IdleGuardian {
+    pub(super) process: GuardianProcess,
+    pub(super) socket: UnixStream,
+    pub(super) stdout: Receiver,
+    pub(super) stderr: Receiver,
+}
+
+impl ForkClient {
+    pub(super) fn new(command: LauncherCommand) -> Self {
+        Self { command, server: Mutex::new(None) }
+    }
+
+    pub(super) async fn guardian(&self) -> io::Result<IdleGuardian> {
+        for _ in 0..TRIES_MAX {
+            let server = self.server()?;
+            let response = tokio::time::timeout(RESPONSE_TIMEOUT, server.request()).await;
+            if let Some(guardian) = response.unwrap_or(Ok(None))? {
+                return Ok(guardian);
+            }
+            // Another request may have replaced it already.
+            if self.server.lock().take_if(|current| Arc::ptr_eq(current, &server)).is_some() {
+                tracing::warn!("the fork server for programs has exited or does not respond; replacing it");
+            }
+        }
+        Err(io::Error::other("the fork server has exited or does not respond"))
+    }
+
+    fn server(&self) -> io::Result<Arc<Server>> {
+        let mut current = self.server.lock();
+        if let Some(server) = &*current {
+            return Ok(Arc::clone(server));
+        }
+        Ok(Arc::clone(current.insert(Arc::new(Server::start(&self.command)?))))
+    }
+}
+
+/// A fork server. Dropping it ends and reaps the process, but not its guardians.
+struct Server {
+    process: Child,
+    socket: BlockingStream,
+}
+
+impl Server {
+    fn start(command: &LauncherCommand) -> io::Result<Self> {
+        let (socket, server_socket) = BlockingStream::pair()?;
+        let process = Command::new(SELF_EXE)
+            .arg0("escapement")
+            .args(&command.arguments)
+            .env_clear()
+            .current_dir("/")
+            .stdin(OwnedFd::from(server_socket))
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn()?;
+        Ok(Self { process, socket })
+    }
+
+    /// Returns `None` if the server has exited.
+    async fn request(&self) -> io::Result<Option<IdleGuardian>> {
+        let (socket, guardian_socket) = BlockingStream::pair()?;
+        let (stdout, stdout_writer) = pipe()?;
+        let (stderr, stderr_writer) = pipe()?;
+        let (mut liveness, liveness_writer) = pipe()?;
+        let request = ForkRequest {
+            socket: guardian_socket.into(),
+            stdout: stdout_writer,
+            stderr: stderr_writer,
+            liveness: liveness_writer,
+        };
+        loop {
+            match request.send(&self.socket) {
+                Ok(()) => break,
+                Err(Errno::AGAIN | Errno::TOOMANYREFS) => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(Errno::PIPE | Errno::CONNRESET) => return Ok(None),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        // The pipes cannot reach EOF while this process holds their write ends.
+        drop(request);
+        let Ok(response) = liveness.read_i32().await else { return Ok(None) };
+        let pid = Pid::from_raw(response.max(0))
+            .ok_or_else(|| io::Error::from_raw_os_error(response.saturating_neg()))?;
+        socket.set_nonblocking(true)?;
+        let socket = UnixStream::from_std(socket)?;
+        Ok(Some(IdleGuardian { process: GuardianProcess { pid, liveness }, socket, stdout, stderr }))
+    }
+}
+
+impl Drop for Server {
+    // Synchronous, because an agent's supervisor exits right afterwards and would leave an orphan.
+    fn drop(&mut self) {
+        let _ = self.socket.shutdown(Shutdown::Both);
+        for _ in 0..EXIT_POLLS {
+            if !matches!(self.process.try_wait(), Ok(None)) {
+                return;
+            }
+            std::thread::park_timeout(POLL_INTERVAL);
+        }
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+/// A pipe with an asynchronous read end and a blocking write end.
+fn pipe() -> io::Result<(Receiver, OwnedFd)> {
+    let (reader, writer) = io::pipe()?;
+    ioctl_fionbio(&reader, true)?;
+    Ok((Receiver::from_owned_fd_unchecked(reader.into())?, writer.into()))
+}
+
+/// A guardian's process. It is not a child of the node, so its exit is observed through a pipe.
+pub(super) struct GuardianProcess {
+    pid: Pid,
+    liveness: Receiver,
+}
+
+impl GuardianProcess {
+    pub(super) async fn wait(&mut self) {
+        let _ = self.liveness.read_u8().await;
+    }
+
+    pub(super) fn kill(&self) {
+        // Once the pipe is closed, the id may belong to another process.
+        if rustix::io::read(&self.liveness, &mut [0_u8; 1]) == Err(Errno::AGAIN) {
+            let _ = kill_process(self.pid, Signal::KILL);
+        }
+    }
+}
