@@ -4,6 +4,8 @@
 //! lacks a bit of the query cannot match; a task that has them all is a candidate. The index is derived from
 //! the tasks and is not part of a snapshot.
 
+use std::sync::Arc;
+
 use super::slots::Slots;
 use crate::identifier::TaskId;
 use crate::task::definition::Kind;
@@ -29,15 +31,20 @@ struct IdPart {
     count: u32,
 }
 
-/// The filters of tasks, by slot.
+/// The filters of tasks, by slot. A clone shares the blocks, because every atomic change clones the state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct BloomIndex {
+pub(super) struct BloomIndex(Vec<Arc<Block>>);
+
+/// The filters of up to [`BLOCK_SLOTS`] consecutive slots.
+#[derive(Clone, Debug, Default)]
+struct Block {
     text: Vec<u128>,
     labels: Vec<u32>,
     /// The index of the kind, and two bits for the phase.
     kind_and_phase: Vec<u8>,
 }
 
+const BLOCK_SLOTS: u32 = 1_024;
 const PHASE_BITS: u8 = 2;
 /// Bits of a `char`.
 const LETTER_BITS: u32 = 21;
@@ -145,7 +152,42 @@ impl BloomIndex {
 
     /// Indexes a new or updated task.
     pub(super) fn put(&mut self, task: &Task) {
-        let slot = task.slot as usize;
+        let block = (task.slot / BLOCK_SLOTS) as usize;
+        if block >= self.0.len() {
+            self.0.resize_with(block + 1, Arc::default);
+        }
+        Arc::make_mut(&mut self.0[block]).put(task);
+    }
+
+    /// Updates a task's phase.
+    pub(super) fn put_phase(&mut self, slot: u32, phase: Phase) {
+        if let Some(block) = self.0.get_mut((slot / BLOCK_SLOTS) as usize) {
+            Arc::make_mut(block).put_phase(slot, phase);
+        }
+    }
+
+    /// The slots of all candidates, if there are at most `most`.
+    pub(super) fn candidates(&self, query: &BloomQuery, most: usize) -> Option<Vec<u32>> {
+        let mut candidates = Vec::new();
+        for (block, number) in self.0.iter().zip(0_u32..) {
+            let slots = (number * BLOCK_SLOTS..).take(block.text.len());
+            candidates.extend(slots.filter(|slot| block.may_match(*slot, query)));
+            if candidates.len() > most {
+                return None;
+            }
+        }
+        Some(candidates)
+    }
+
+    /// Whether the task in a slot may match.
+    pub(super) fn may_match(&self, slot: u32, query: &BloomQuery) -> bool {
+        self.0.get((slot / BLOCK_SLOTS) as usize).is_none_or(|block| block.may_match(slot, query))
+    }
+}
+
+impl Block {
+    fn put(&mut self, task: &Task) {
+        let slot = (task.slot % BLOCK_SLOTS) as usize;
         if slot >= self.text.len() {
             self.text.resize(slot + 1, 0);
             self.labels.resize(slot + 1, 0);
@@ -163,23 +205,14 @@ impl BloomIndex {
             header.map_or(0, |header| kind_bits(header.kind)) | phase_bits(task.phase());
     }
 
-    /// Updates a task's phase.
-    pub(super) fn put_phase(&mut self, slot: u32, phase: Phase) {
-        if let Some(sort) = self.kind_and_phase.get_mut(slot as usize) {
+    fn put_phase(&mut self, slot: u32, phase: Phase) {
+        if let Some(sort) = self.kind_and_phase.get_mut((slot % BLOCK_SLOTS) as usize) {
             *sort = *sort >> PHASE_BITS << PHASE_BITS | phase_bits(phase);
         }
     }
 
-    /// The slots of all candidates, if there are at most `most`.
-    pub(super) fn candidates(&self, query: &BloomQuery, most: usize) -> Option<Vec<u32>> {
-        let slots = 0..u32::try_from(self.kind_and_phase.len()).ok()?;
-        let candidates: Vec<u32> = slots.filter(|slot| self.may_match(*slot, query)).take(most + 1).collect();
-        (candidates.len() <= most).then_some(candidates)
-    }
-
-    /// Whether the task in a slot may match.
-    pub(super) fn may_match(&self, slot: u32, query: &BloomQuery) -> bool {
-        let slot = slot as usize;
+    fn may_match(&self, slot: u32, query: &BloomQuery) -> bool {
+        let slot = (slot % BLOCK_SLOTS) as usize;
         let (Some(text), Some(labels), Some(sort)) =
             (self.text.get(slot), self.labels.get(slot), self.kind_and_phase.get(slot))
         else {

@@ -5,6 +5,7 @@
 //! part of a snapshot.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::slots::Slots;
 use crate::identifier::{TaskId, TenantId};
@@ -66,9 +67,9 @@ impl Index {
 }
 
 /// The tasks of one tenant, in blocks keyed by the lowest ID they may hold. The first block has the lowest
-/// possible key and is the only one that may be empty.
+/// possible key and is the only one that may be empty. A clone shares the blocks.
 #[derive(Clone, Debug, Default)]
-struct TenantIndex(BTreeMap<TaskId, Block>);
+struct TenantIndex(BTreeMap<TaskId, Arc<Block>>);
 
 /// Sorted IDs and the slot of each.
 #[derive(Clone, Debug, Default)]
@@ -86,9 +87,10 @@ impl TenantIndex {
 
     fn insert(&mut self, task: TaskId, slot: u32) {
         if self.0.is_empty() {
-            self.0.insert(Self::LOWEST, Block::default());
+            self.0.insert(Self::LOWEST, Arc::default());
         }
         let Some((_, block)) = self.0.range_mut(..=task).next_back() else { return };
+        let block = Arc::make_mut(block);
         match block.tasks.binary_search(&task) {
             Ok(place) => block.slots[place] = slot,
             Err(place) if block.tasks.len() < BLOCK => {
@@ -96,11 +98,11 @@ impl TenantIndex {
                 block.slots.insert(place, slot);
             }
             // An ID after a full block starts a new block, so ascending inserts fill blocks completely.
-            Err(BLOCK) => drop(self.0.insert(task, Block { tasks: vec![task], slots: vec![slot] })),
+            Err(BLOCK) => drop(self.0.insert(task, Block { tasks: vec![task], slots: vec![slot] }.into())),
             Err(_) => {
                 let tasks = block.tasks.split_off(BLOCK / 2);
                 let slots = block.slots.split_off(BLOCK / 2);
-                self.0.insert(tasks[0], Block { tasks, slots });
+                self.0.insert(tasks[0], Block { tasks, slots }.into());
                 self.insert(task, slot);
             }
         }
@@ -109,6 +111,7 @@ impl TenantIndex {
     fn remove(&mut self, task: TaskId) {
         let Some((first, block)) = self.0.range_mut(..=task).next_back() else { return };
         let Ok(place) = block.tasks.binary_search(&task) else { return };
+        let block = Arc::make_mut(block);
         block.tasks.remove(place);
         block.slots.remove(place);
         if block.tasks.is_empty() && *first != Self::LOWEST {
