@@ -5,7 +5,7 @@
 
 mod tokens;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde_json::value::RawValue;
@@ -69,16 +69,20 @@ impl Json {
             }
             b'{' => {
                 let mut fields = BTreeMap::new();
+                let mut unreadable = BTreeSet::new();
                 let mut has_valid_names = true;
                 while let Some(name) = next_item(tokens) {
                     let value = Self::read(tokens.nth(1)?, tokens, depth - 1);
-                    match serde_json::from_str::<String>(name) {
-                        Ok(name) => drop(fields.insert(name, value)),
-                        Err(_) => has_valid_names = false,
+                    match (serde_json::from_str::<String>(name), value) {
+                        (Ok(name), Some(value)) => {
+                            unreadable.remove(&name);
+                            fields.insert(name, value);
+                        }
+                        (Ok(name), None) => drop(unreadable.insert(name)),
+                        (Err(_), _) => has_valid_names = false,
                     }
                 }
-                let fields = fields.into_iter().map(|(name, value)| Some((name, value?)));
-                fields.collect::<Option<_>>().filter(|_| has_valid_names).map(Self::Object)
+                (has_valid_names && unreadable.is_empty()).then_some(Self::Object(fields))
             }
             b'[' => {
                 let mut elements = Vec::new();
@@ -93,6 +97,15 @@ impl Json {
             }
             b'"' => serde_json::from_str(first).ok().map(Self::Text),
             _ => Some(Self::Plain(first.to_owned())),
+        }
+    }
+
+    /// A field of an object.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<&Self> {
+        match self {
+            Self::Object(fields) => fields.get(name),
+            _ => None,
         }
     }
 
@@ -166,8 +179,10 @@ impl fmt::Display for Json {
             Self::Object(fields) => {
                 formatter.write_str("{")?;
                 for (at, (name, value)) in fields.iter().enumerate() {
-                    let comma = if at > 0 { "," } else { "" };
-                    write!(formatter, "{comma}{}:{value}", quoted(name))?;
+                    formatter.write_str(if at > 0 { "," } else { "" })?;
+                    write_quoted(name, formatter)?;
+                    formatter.write_str(":")?;
+                    value.fmt(formatter)?;
                 }
                 formatter.write_str("}")
             }
@@ -179,10 +194,18 @@ impl fmt::Display for Json {
                 }
                 formatter.write_str("]")
             }
-            Self::Text(text) => formatter.write_str(&quoted(text)),
+            Self::Text(text) => write_quoted(text, formatter),
             Self::Plain(text) => formatter.write_str(text),
         }
     }
+}
+
+/// Writes [`quoted`], without allocating for a string that needs no escapes.
+fn write_quoted(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
+        return formatter.write_str(&quoted(text));
+    }
+    ["\"", text, "\""].into_iter().try_for_each(|part| formatter.write_str(part))
 }
 
 /// A string as JSON.

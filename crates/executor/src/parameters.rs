@@ -47,8 +47,9 @@ pub fn with_checked_values(mut action: Action, values: &AttemptValues) -> Result
 
 fn check(values: &AttemptValues) -> Result<(), String> {
     let document = secrets::parse_values(&values.document)?;
+    let given = document.field("parameters");
     for (name, parameter) in &values.parameters {
-        let Some(value) = document.at(&format!("/parameters/{name}")).map(Json::to_string) else {
+        let Some(value) = given.and_then(|given| given.field(name)).map(Json::to_string) else {
             let source = parameter.from.as_deref().map(|from| format!("the cause has no `{}`", shown(from)));
             let source = source.unwrap_or_else(|| "none was given".into());
             return Err(format!(

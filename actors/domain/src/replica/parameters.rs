@@ -42,7 +42,9 @@ impl Replica {
         };
         let Ok(definition) = task.definition.open_definition() else { return };
         let mut cause = cause.as_deref().and_then(Json::parse).unwrap_or_else(|| Json::Object([].into()));
-        if let Json::Object(fields) = &mut cause {
+        if let Json::Object(fields) = &mut cause
+            && definition.parameters.values().any(|parameter| parameter.from.is_some())
+        {
             fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
         }
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));

@@ -32,10 +32,7 @@ pub fn values(parameters: &BTreeMap<String, Parameter>, given: Option<&Json>, ca
     let mut values = BTreeMap::new();
     let mut bytes = 0;
     for (name, parameter) in parameters {
-        let given = match given {
-            Some(Json::Object(fields)) => fields.get(name),
-            _ => None,
-        };
+        let given = given.and_then(|given| given.field(name));
         let value = given.or_else(|| cause.at(parameter.from.as_deref()?)).cloned();
         let Some(value) = value.or_else(|| Json::parse(parameter.default.as_deref()?)) else { continue };
         let text = value.to_string();
