@@ -10,6 +10,7 @@
 
 mod live;
 mod pending_syncs;
+mod purged;
 pub(crate) mod record;
 pub(crate) mod scan;
 
@@ -326,7 +327,11 @@ impl RaftLogStorage<Consensus> for LogStore {
     async fn purge(&mut self, upto: consensus::LogId) -> io::Result<()> {
         let waiter = Waiter::Purge { latch: self.latch.clone() };
         self.write("purging", |log| {
+            let before = log.stat().closed_chunks;
             log.purge(LogId(upto))?;
+            let first_kept = log.stat().closed_chunks.first().map_or(u64::MAX, |chunk| chunk.global_start);
+            let gone = before.iter().filter(|chunk| chunk.global_start < first_kept);
+            purged::free_later(gone.map(|chunk| log.config().wal.chunk_path(chunk.chunk_id).into()));
             log.flush(true, Some(self.awaiting(waiter, position(log, Some(upto)))))
         })
     }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::encrypted::{Decrypting, Encrypting, MAGIC, TAIL};
+use super::paced::{self, PacedFile};
 use super::{Draft, SnapshotStore, Stored, Unpublished};
 use crate::cipher::Cipher;
 use crate::identity::SNAPSHOTS;
@@ -27,7 +28,7 @@ pub(crate) fn file_name(name: &str) -> String {
 
 /// Removes a file unless a concurrent repair or installation has done so.
 fn remove(path: &Path) -> io::Result<()> {
-    fs::remove_file(path)
+    paced::remove(path)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
@@ -95,13 +96,13 @@ fn is_encrypted(file: &mut File) -> io::Result<bool> {
 
 /// Reads the content of a file.
 fn read(path: &Path, cipher: Option<Arc<dyn Cipher>>) -> io::Result<Box<dyn Read + Send>> {
-    let mut file = File::open(path)?;
+    let mut file = paced::open(path)?;
     Ok(if is_encrypted(&mut file)? { Box::new(Decrypting::new(file, cipher)) } else { Box::new(file) })
 }
 
 /// The plaintext size of a file, in bytes.
 fn bytes(path: &Path) -> io::Result<u64> {
-    let mut file = File::open(path)?;
+    let mut file = paced::open(path)?;
     let length = file.metadata()?.len();
     if !is_encrypted(&mut file)? || length < (MAGIC.len() + TAIL) as u64 {
         return Ok(length);
@@ -129,7 +130,7 @@ impl SnapshotStore for FileSnapshots {
     fn create(&self) -> io::Result<Box<dyn Draft>> {
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
         let path = self.directory.join(format!("{serial}{TEMPORARY}"));
-        let file = BufWriter::with_capacity(1 << 20, File::create(&path)?);
+        let file = BufWriter::with_capacity(1 << 20, PacedFile::create(&path)?);
         let temporary = Temporary { directory: self.directory.clone(), path, cipher: self.cipher.clone() };
         let content = match self.cipher.clone().filter(|cipher| cipher.encrypts()) {
             Some(cipher) => Content::Encrypted(Encrypting::begin(file, cipher)?),
@@ -164,8 +165,8 @@ struct DraftFile {
 
 /// Where the content of a draft goes.
 enum Content {
-    Clear(BufWriter<File>),
-    Encrypted(Encrypting<BufWriter<File>>),
+    Clear(BufWriter<PacedFile>),
+    Encrypted(Encrypting<BufWriter<PacedFile>>),
 }
 
 impl Write for DraftFile {

@@ -9,6 +9,7 @@ mod encrypted;
 mod file;
 mod format;
 mod memory;
+mod paced;
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
