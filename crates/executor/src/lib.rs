@@ -18,6 +18,7 @@ pub mod junit;
 mod launcher;
 mod lease_token;
 mod mask;
+mod offload;
 mod output;
 mod parameters;
 mod process;
@@ -143,7 +144,7 @@ pub fn executors(
     let checked =
         |inner: Arc<dyn Executor>| Arc::new(parameters::ValueChecker { inner, clock: Arc::clone(clock) });
     let executors = Executors {
-        http: checked(opening(Arc::new(http))),
+        http: Arc::new(offload::Offloader::new(checked(opening(Arc::new(http))), Arc::clone(clock))),
         process: checked(opening(Arc::new(process))),
         builtin: checked(Arc::new(BuiltinExecutor::new(housekeeping, backups, reports, Arc::clone(clock)))),
     };

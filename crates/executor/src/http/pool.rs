@@ -24,8 +24,9 @@ use super::target::{PoolKey, Target};
 /// Maximum number of resends of a request that the server did not process.
 const RESENT_MAX: usize = 3;
 
-/// Servers by origin. One task [sweeps](sweep) the map while it is not empty.
-type Servers = Mutex<BTreeMap<PoolKey, Arc<Server>>>;
+/// Servers by origin and by whether their calls are offloaded, because the runtime that opened a connection
+/// polls it. One task [sweeps](sweep) the map while it is not empty.
+type Servers = Mutex<BTreeMap<(PoolKey, bool), Arc<Server>>>;
 
 /// See the [module](self).
 pub(super) struct Pool {
@@ -49,14 +50,15 @@ impl Pool {
 
     /// The entry for an origin. It stays in the pool while a call holds it or it has a pooled connection.
     pub(super) fn server(&self, origin: PoolKey) -> Arc<Server> {
+        let key = (origin, crate::offload::is_offloaded());
         let mut servers = self.servers.lock();
-        if let Some(server) = servers.get(&origin) {
+        if let Some(server) = servers.get(&key) {
             return server.clone();
         }
         if servers.is_empty() {
             tokio::spawn(sweep(Arc::downgrade(&self.servers), self.clock.clone()));
         }
-        servers.entry(origin).or_default().clone()
+        servers.entry(key).or_default().clone()
     }
 
     /// Sends a request. Returns the response head and the connection that carries the body.
