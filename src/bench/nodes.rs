@@ -203,11 +203,12 @@ impl Nodes {
         (1..).zip(&self.nodes).filter_map(|(id, node)| Some((id, node.process.as_ref()?.id()))).collect()
     }
 
-    /// Counts all descendant processes of the nodes, including zombies.
+    /// Counts all descendant processes of the nodes, including zombies, but not the fork server that each keeps.
     pub(super) fn descendants(&self) -> u64 {
         let nodes: Vec<u32> =
             self.nodes.iter().filter_map(|node| Some(node.process.as_ref()?.id())).collect();
-        descendants(&nodes, &parents())
+        let parents = parents();
+        nodes.iter().map(|node| descendants(&[*node], &parents).saturating_sub(1)).sum()
     }
 
     /// Returns the processor time that all nodes have used.
