@@ -28,8 +28,8 @@ const ARGUMENTS_MAX: usize = 1_024;
 const STDIN_BYTES_MAX: usize = 128 * 1024;
 /// Maximum length of one argument: Linux's limit (execve(2), `MAX_ARG_STRLEN`) minus the terminating NUL.
 const ARGUMENT_BYTES_MAX: usize = 128 * 1024 - 1;
-/// Maximum length of a variable's name and value: the same, minus the `=` and a one-byte prefix with which
-/// the variable is passed to the guardian.
+/// Maximum length of a variable's name and value: the same, minus the `=` and a one-byte prefix that nodes and
+/// agents of earlier releases add.
 const VARIABLE_BYTES_MAX: usize = ARGUMENT_BYTES_MAX - 2;
 
 /// The programs that the current workers can run.

@@ -25,7 +25,7 @@ request_body! {
         cpu_time: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),
         /// Open file descriptors.
         open_files: Option<u64> = optional(read::integer(1..=1_048_576)),
-        /// Concurrent processes and threads of its user, including those of other attempts. Has no effect for
+        /// Concurrent processes and threads of its user, including those of other attempts. Not allowed for
         /// root.
         processes: Option<u64> = optional(read::integer(1..=1_048_576)),
         /// Bytes of output that are stored, at most `execution.output_bytes_max`.

@@ -4866,7 +4866,7 @@ export interface components {
             output?: number | null;
             /**
              * Format: int64
-             * @description Concurrent processes and threads of its user, including those of other attempts. Has no effect for
+             * @description Concurrent processes and threads of its user, including those of other attempts. Not allowed for
              *     root.
              */
             processes?: number | null;
