@@ -31,6 +31,7 @@ mod configuration;
 pub(crate) mod connection;
 mod data_source;
 mod definition;
+mod demo;
 mod document;
 mod editing;
 mod event_stream;
@@ -166,7 +167,7 @@ pub struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Dev(DevCommand),
+    Dev(serve::DevArguments),
     Server(ServerCommand),
     /// Check or reload a node's configuration
     #[command(subcommand)]

@@ -13,16 +13,21 @@ use escapement_executor::restore_process_defaults;
 use escapement_raft::IdentityError;
 use escapement_security::WrappedKeysError;
 use escapement_store::EncryptionError;
+use futures::FutureExt as _;
 
+use super::demo;
 use super::failure::Failure;
 use crate::runtime::{DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
 
 const DEV_EXAMPLES: &str = "Examples:
   escapement dev
+  escapement dev --demo
   escapement dev --listen 127.0.0.1:8080 --data /tmp/trial
   escapement dev --config dev.toml
 
 The first start generates keys in the data directory and writes an admin token to admin.token there. Commands run in the parent directory of ./data find it automatically. Tasks on a development node may call loopback addresses and run any program: never expose such a node.
+
+--demo adds example tasks with the label demo=true, and settings whose names begin with demo-. It changes no existing item. Delete ./demo-data to start afresh.
 
 The file of --config has the sections of a cluster's configuration, such as [email], and is read once at the start. It cannot have [cluster], [[node]] or [tls], nor name a token key or a master key.";
 
@@ -51,6 +56,18 @@ pub struct DevCommand {
     pub insecure_listen: bool,
 }
 
+// `DevCommand` is public, and a new field would break code that constructs it.
+/// Run a single development node that needs no configuration
+#[derive(Debug, Args)]
+#[command(mut_arg("data", |data| data.default_value_if("demo", "true", "./demo-data")))]
+pub(super) struct DevArguments {
+    #[command(flatten)]
+    node: DevCommand,
+    /// Add harmless example tasks and run them; the data directory defaults to ./demo-data
+    #[arg(long)]
+    demo: bool,
+}
+
 /// Run one node of a cluster
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_long_help = SERVER_EXAMPLES)]
@@ -66,13 +83,20 @@ pub struct ServerCommand {
     pub join: bool,
 }
 
-impl DevCommand {
+impl DevArguments {
     pub(super) fn run(self) -> Result<(), Failure> {
-        self.check()?;
-        let options = DevOptions { listen: self.listen, data: self.data };
-        run_dev_with_config(&options, self.config.as_deref()).map_err(restart_or_fail)
+        let node = self.node;
+        node.check()?;
+        let on_ready = match self.demo {
+            true => Some(demo::fill(demo::local_address(node.listen)?, node.data.clone()).boxed_local()),
+            false => None,
+        };
+        let options = DevOptions { listen: node.listen, data: node.data };
+        run_dev_with_config(&options, node.config.as_deref(), on_ready).map_err(restart_or_fail)
     }
+}
 
+impl DevCommand {
     /// This node runs any program for anyone with its token, so it must not be exposed by accident.
     fn check(&self) -> Result<(), Failure> {
         if self.listen.ip().is_loopback() || self.insecure_listen {
@@ -148,6 +172,17 @@ mod tests {
         check("0.0.0.0:7070", false, false);
         check("192.168.1.4:7070", false, false);
         check("0.0.0.0:7070", true, true);
+    }
+
+    #[test]
+    fn the_demo_has_its_own_data_directory_unless_one_is_given() {
+        for (line, expected) in
+            [("dev", "./data"), ("dev --demo", "./demo-data"), ("dev --demo --data ./data", "./data")]
+        {
+            let command = DevArguments::augment_args(clap::Command::new("dev"));
+            let matches = command.try_get_matches_from(line.split(' ')).expect("valid");
+            assert_eq!(matches.get_one::<PathBuf>("data"), Some(&PathBuf::from(expected)), "{line}");
+        }
     }
 
     #[test]

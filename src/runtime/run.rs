@@ -31,6 +31,7 @@ use escapement_store::{
     DiskFiles, SledStorage, StorageOptions, master_key_of, quarantine_storage, remove_residual_data,
 };
 use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executions};
+use futures::future::LocalBoxFuture;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -65,6 +66,9 @@ const REBUILD_INTERVAL_MIN: Duration = Duration::from_secs(600);
 /// The number of HTTP worker threads.
 const HTTP_WORKERS: usize = 2;
 
+/// Work that runs beside a node once it is ready.
+type ReadyTask = LocalBoxFuture<'static, ()>;
+
 /// A node for development.
 #[derive(Clone, Debug)]
 pub struct DevOptions {
@@ -95,14 +99,19 @@ pub(crate) fn unused_by_dev(listen: SocketAddr) -> SocketAddr {
 /// # Errors
 /// [`RunError`].
 pub fn run_dev(options: &DevOptions) -> Result<(), RunError> {
-    run_dev_with_config(options, None)
+    run_dev_with_config(options, None, None)
 }
 
-/// As [`run_dev`], with the settings of a configuration file if one is given.
+/// As [`run_dev`], with the settings of a configuration file if one is given. `on_ready` is spawned once
+/// the node serves requests, and suggests the next steps in place of the greeting.
 ///
 /// # Errors
 /// [`RunError`].
-pub(crate) fn run_dev_with_config(options: &DevOptions, file: Option<&Path>) -> Result<(), RunError> {
+pub(crate) fn run_dev_with_config(
+    options: &DevOptions,
+    file: Option<&Path>,
+    on_ready: Option<ReadyTask>,
+) -> Result<(), RunError> {
     let unused = unused_by_dev(options.listen);
     let config = match file {
         Some(file) => {
@@ -126,15 +135,19 @@ pub(crate) fn run_dev_with_config(options: &DevOptions, file: Option<&Path>) -> 
     write_secret(&token_file, token.as_bytes()).map_err(system("cannot write the admin token"))?;
     let url = format!("http://{}", options.listen);
     let code = random_secret(&SystemEntropy)[..32].to_owned();
-    let greeting = format!(
+    let mut greeting = format!(
         "Escapement is ready at {url}\nDashboard: {url}/?once={code} (single-use link)\nThe admin token is \
-         in {} (tenant acme)\nTry: escapement task list\nGet notified when a task fails: escapement \
-         notification put me --slack URL (or --webhook, --teams)",
+         in {} (tenant acme)",
         token_file.display()
     );
+    if on_ready.is_none() {
+        greeting += "\nTry: escapement task list\nGet notified when a task fails: escapement notification \
+                     put me --slack URL (or --webhook, --teams)";
+    }
     let once = Some(OnceLink { code, token });
     let membership = Membership::Alone;
-    run(StartupPlan { config, node, directory, keys, vault, membership, greeting, once, source: None })
+    let plan = StartupPlan { config, node, directory, keys, vault, membership, greeting, once, source: None };
+    run(plan, on_ready)
 }
 
 /// Runs a cluster node until it is signalled to stop.
@@ -164,7 +177,7 @@ pub fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     let greeting =
         format!("Node {} (cluster {}) is listening on {scheme}://{}", node.id, config.cluster, node.api);
     let source = Some(options.config.clone());
-    run(StartupPlan { config, node, directory, keys, vault, membership, greeting, once: None, source })
+    run(StartupPlan { config, node, directory, keys, vault, membership, greeting, once: None, source }, None)
 }
 
 /// How a node enters its cluster.
@@ -192,7 +205,7 @@ struct StartupPlan {
     source: Option<PathBuf>,
 }
 
-fn run(plan: StartupPlan) -> Result<(), RunError> {
+fn run(plan: StartupPlan, on_ready: Option<ReadyTask>) -> Result<(), RunError> {
     allocator::configure();
     let listener = escapement_http::listen(plan.node.listen.0).map_err(listen_error(plan.node.listen.0))?;
     start_logging(plan.config.telemetry.log_format, &plan.config.telemetry.level)?;
@@ -210,7 +223,7 @@ fn run(plan: StartupPlan) -> Result<(), RunError> {
     log_runtime.spawn(watch_zone_data(zone_data, log_runtime.handle().clone()));
     let store = plan.node.data.join(STORE);
     let outcome = actix_web::rt::System::new().block_on(async {
-        let outcome = serve(plan, listener, &log_runtime).await;
+        let outcome = serve(plan, listener, &log_runtime, on_ready).await;
         // After a failed start, an actor that was never polled would start its timers while it is dropped,
         // outside the runtime, and panic.
         tokio::task::yield_now().await;
@@ -255,7 +268,12 @@ async fn watch_zone_data(sources: ZoneSources, blocking: Handle) {
     }
 }
 
-async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) -> Result<(), RunError> {
+async fn serve(
+    plan: StartupPlan,
+    listener: TcpListener,
+    log_runtime: &Runtime,
+    on_ready: Option<ReadyTask>,
+) -> Result<(), RunError> {
     let stop = stop_signal(plan.source.is_none())?;
     let StartupPlan { config, node: node_config, directory, keys, vault, membership, greeting, once, source } =
         plan;
@@ -325,6 +343,9 @@ async fn serve(plan: StartupPlan, listener: TcpListener, log_runtime: &Runtime) 
     }
     println!("{greeting}");
     notify_ready();
+    if let Some(task) = on_ready {
+        actix_web::rt::spawn(task);
+    }
     let failure = tokio::select! {
         () = stop => None,
         _ = storage.damaged() => None,

@@ -31,6 +31,7 @@ mod configuration;
 mod damage_matrix;
 mod dead_letters;
 mod deadlines;
+mod demo;
 mod destinations;
 mod dev;
 mod drain;
