@@ -140,6 +140,10 @@ fn await_end(
     while !has_exited(leader)? || (is_stopping && has_running_members(leader)) {
         match events.wait()? {
             GuardianEvent::ChildChanged => {}
+            // The exit and the request can arrive in one wake-up.
+            GuardianEvent::Stop(_) if !is_stopping && has_exited(leader)? => {
+                return linger(family, events, node, Duration::ZERO).map(|()| None);
+            }
             GuardianEvent::Stop(grace) => {
                 is_stopping = true;
                 let _ = process::kill_process_group(leader, Signal::TERM);
@@ -149,7 +153,7 @@ fn await_end(
         }
     }
     if !is_stopping {
-        linger(family, events, node)?;
+        linger(family, events, node, LINGER_TIMEOUT)?;
     }
     Ok(None)
 }
@@ -177,12 +181,17 @@ fn final_message(launch: &Launch, status: WaitStatus) -> GuardianMessage {
 
 /// After the program has exited, waits for its leftover processes, such as a `tee` that is still writing or a
 /// mail that is being sent.
-fn linger(family: &mut ProcessTree, events: &mut Events<'_>, node: &UnixStream) -> io::Result<()> {
+fn linger(
+    family: &mut ProcessTree,
+    events: &mut Events<'_>,
+    node: &UnixStream,
+    timeout: Duration,
+) -> io::Result<()> {
     if family.reap_all(|| false)? {
         return Ok(());
     }
     let _ = send_message(node, &GuardianMessage::Ended);
-    events.set_timeout(LINGER_TIMEOUT);
+    events.set_timeout(timeout);
     // Any other event ends the wait.
     let all_gone = family.reap_all(|| matches!(events.wait(), Ok(GuardianEvent::ChildChanged)))?;
     if !all_gone {

@@ -392,9 +392,9 @@ async fn a_task_can_override_the_output_limit() {
         action.limits.output = output;
         run(action).await.stdout().len()
     };
-    assert!(wrote(None).await < 500, "a line counts as 20 of 10000 bytes");
+    assert_eq!(wrote(None).await, 500, "a line counts as 20 of 10000 bytes");
     assert_eq!(wrote(Some(100_000)).await, 1_000);
-    assert!(wrote(Some(5_000)).await < 250);
+    assert_eq!(wrote(Some(5_000)).await, 250);
 }
 
 /// Waiting for a start permit counts toward the timeout.
