@@ -9,14 +9,17 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_service::executions::service::LogQuery;
-use escapement_service::read_models::{ExecutionAggregates, ExecutionQuery, ExecutionRow};
-use escapement_service::{Caller, Consistency};
+use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
+use escapement_service::{Consistency, ServiceError, TaskFilter, TaskView};
 
 use super::alerts::{ActiveAlert, raised};
+use super::execution_list::{WAITING_STATUSES, task_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::output::Line;
-use super::strip::{DAY, Strip};
+use super::strip::{ChartRange, RANGES, Strip};
+use super::tasks::{WAITING, grouped};
 
 /// Output lines read to find the last ones.
 const PAGE: usize = 1_000;
@@ -24,8 +27,8 @@ const PAGE: usize = 1_000;
 const DURATION_SAMPLES: usize = 20;
 /// Rows per section.
 const ROWS: usize = 6;
-/// The most failing tasks that the headline counts.
-const FAILING_TASKS_MAX: usize = 100;
+/// Running executions that are checked for workflows whose steps all wait.
+const RUNNING_INSPECTED_MAX: usize = 500;
 /// Number of failures whose last output lines are shown, and number of lines.
 const FAILURES_WITH_OUTPUT: usize = 3;
 const LINES: usize = 3;
@@ -37,7 +40,8 @@ const FIRES: usize = 200;
 struct Now {
     frame: Frame,
     headline: String,
-    summary: String,
+    ranges: [ChartRange; 3],
+    may_create: bool,
     strip: Strip,
     is_new: bool,
     facts: Vec<(&'static str, String, &'static str)>,
@@ -47,12 +51,24 @@ struct Now {
     /// How many approvals wait, as a sentence; empty if there is none.
     approvals: String,
     failures: Vec<FailedExecution>,
-    running: Vec<OpenExecutionRow>,
+    failing_count: String,
+    open: [OpenSection; 2],
     next: Vec<(String, String, DisplayTime)>,
 }
 
+/// The running or the waiting executions.
+struct OpenSection {
+    title: &'static str,
+    /// The filter of the task list.
+    show: &'static str,
+    count: String,
+    rows: Vec<OpenExecutionRow>,
+}
+
 struct FailedExecution {
-    id: String,
+    /// The execution's page, or the task's if the execution was retried or pruned.
+    path: String,
+    has_execution: bool,
     name: String,
     icon: StatusIcon,
     at: DisplayTime,
@@ -73,50 +89,89 @@ struct OpenExecutionRow {
 
 type Row = Arc<ExecutionRow>;
 
-pub(super) async fn show(visitor: Visitor) -> Page {
+pub(super) async fn show(mut visitor: Visitor) -> Page {
     let service = visitor.call.service.clone();
-    let caller = &visitor.caller;
     let now = service.now();
-    let day = (Strip::begin(now), now.plus(DAY));
-    let quarters = service.execution_service().quarters(caller, day).await?;
-    let mut metrics = ExecutionAggregates::default();
-    quarters.iter().for_each(|(_, of_quarter)| metrics.join(of_quarter));
+    // Other parameters are ignored, because sign-in links lead here.
+    let chosen = visitor.call.parameters()?.choice("range", &RANGES.map(|range| (range.key, range)));
+    let strip = Strip::read(&visitor, chosen, now).await?;
     // The first read was linearizable, so local reads are fresh enough.
-    let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
+    visitor.caller.consistency = Consistency::Local;
+    let caller = &visitor.caller;
+    let survey = service
+        .task_service()
+        .survey(caller, &TaskFilter::default(), TaskOrder::LastRun, SURVEYED_TASKS_MAX)
+        .await?;
+    let failing: Vec<_> = survey.tasks.iter().filter(|task| task.condition.is_failing).collect();
     let mut failures = Vec::new();
-    let failing = service.execution_service().failing(caller, day, FAILING_TASKS_MAX + 1).await?;
-    for (place, row) in failing.iter().take(ROWS).enumerate() {
-        failures.push(failure(&visitor, row, now, place < FAILURES_WITH_OUTPUT).await?);
-    }
-    let mut running = Vec::new();
-    for row in service.execution_service().open_executions(caller, ROWS).await? {
-        running.push(open_execution(&visitor, &row, now).await?);
+    for (place, task) in failing.iter().take(ROWS).enumerate() {
+        match service.task_service().task(caller, task.id).await {
+            Err(ServiceError::NoSuchTask) => {}
+            task => failures.push(failure(&visitor, task?, now, place < FAILURES_WITH_OUTPUT).await?),
+        }
     }
     let upcoming = service.schedule_service().upcoming(caller, FIRES).await?;
     let mut seen = BTreeSet::new();
     let next = upcoming.into_iter().filter(|fire| seen.insert(fire.task)).take(ROWS);
     let next: Vec<_> =
         next.map(|fire| (fire.task.to_string(), fire.name, visitor.zone.relative(now, fire.at))).collect();
-    let is_quiet = metrics.count() == 0;
-    let is_new = is_quiet && next.is_empty();
+    let quiet_period = strip.columns.is_empty().then_some(strip.range.period);
+    let is_new = quiet_period.is_some() && survey.tasks.is_empty();
     let alerts = raised(&visitor).await?;
     let failing_notifications =
         service.notification_service().failing_notifications(caller).await?.join(", ");
     let page = Now {
         frame: Frame::new("Overview", "Overview", &visitor),
-        headline: headline(failing.len(), alerts.len(), is_quiet, is_new),
-        summary: summary(&metrics),
-        strip: Strip::of(&quarters, now, visitor.zone),
+        headline: match is_new {
+            true => "Nothing is scheduled yet".into(),
+            false => headline(failing.len(), survey.omits_failing, alerts.len(), quiet_period),
+        },
+        ranges: RANGES,
+        may_create: visitor.may_create(),
+        strip,
         is_new,
         facts: facts(&visitor).await?,
         alerts,
         failing_notifications,
         approvals: super::approvals::summary(&visitor).await?,
         failures,
-        running,
+        failing_count: grouped(failing.len()) + if survey.omits_failing { "+" } else { "" },
+        open: open_sections(&visitor, now).await?,
         next,
     };
     Ok(visitor.show(&page))
+}
+
+async fn open_sections(visitor: &Visitor, now: Timestamp) -> Result<[OpenSection; 2], PageError> {
+    let service = &visitor.call.service;
+    let executions = service.execution_service();
+    let caller = &visitor.caller;
+    let counts = executions.execution_counts(caller).await?.by_status;
+    let count = |of: &[Status]| -> usize {
+        counts.iter().filter(|(status, _)| of.contains(status)).map(|(_, count)| *count as usize).sum()
+    };
+    let query = ExecutionQuery::newest(RUNNING_INSPECTED_MAX);
+    let started = executions.executions_by_status(caller, &query, &[Status::Running]).await?.items;
+    let (mut waiting, running): (Vec<Row>, Vec<Row>) =
+        started.into_iter().partition(|row| service.task_service().wait_reason(row.id).is_some());
+    let blocked = waiting.len();
+    waiting.extend(
+        executions
+            .executions_by_status(caller, &ExecutionQuery::newest(ROWS), &WAITING_STATUSES)
+            .await?
+            .items,
+    );
+    let section = |title, show, count| OpenSection { title, show, count: grouped(count), rows: Vec::new() };
+    let mut sections = [
+        section("Running", "running", count(&[Status::Running]).saturating_sub(blocked)),
+        section("Waiting", "waiting", count(&WAITING_STATUSES) + blocked),
+    ];
+    for (section, rows) in sections.iter_mut().zip([running, waiting]) {
+        for row in rows.iter().take(ROWS) {
+            section.rows.push(open_execution(visitor, row, now).await?);
+        }
+    }
+    Ok(sections)
 }
 
 /// The median duration of a task's latest successful executions.
@@ -133,16 +188,30 @@ async fn median_duration(visitor: &Visitor, task: TaskId) -> Result<Option<Span>
 
 async fn failure(
     visitor: &Visitor,
-    row: &Row,
+    task: TaskView,
     now: Timestamp,
     with_lines: bool,
 ) -> Result<FailedExecution, PageError> {
     let service = &visitor.call.service;
-    let task = service.task_service().task(&visitor.caller, row.task).await;
-    let (name, may_operate) = task.map_or_else(
-        |_| (row.task.to_string(), false),
-        |task| (task.definition.name, visitor.may_operate(&task.owner)),
-    );
+    let query = ExecutionQuery { task: Some(task.id), ..ExecutionQuery::newest(1) };
+    let latest =
+        service.execution_service().executions_by_status(&visitor.caller, &query, &Status::FAILURES).await?;
+    let may_operate = visitor.may_operate(&task.owner);
+    let name = task.definition.name;
+    let Some(row) = latest.items.first() else {
+        return Ok(FailedExecution {
+            path: format!("/tasks/{}", task.id),
+            has_execution: false,
+            name,
+            icon: StatusIcon::of(Status::Failed),
+            at: visitor
+                .zone
+                .relative(now, task.last_execution.map_or(task.updated_at, |last| last.finished_at)),
+            reason: "It has not succeeded since its last failure.".into(),
+            lines: Vec::new(),
+            may_retry: false,
+        });
+    };
     let mut lines = Vec::new();
     if with_lines {
         let query = LogQuery { attempt: Some(row.attempt), after: None, limit: PAGE };
@@ -153,11 +222,12 @@ async fn failure(
         lines = page.items[begin..].iter().filter(|_| page.next.is_none()).map(text).collect();
     }
     Ok(FailedExecution {
-        id: row.id.to_string(),
+        path: format!("/executions/{}", row.id),
+        has_execution: true,
         name,
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
-        reason: why(row),
+        reason: visitor.zone.localize(&why(row)),
         lines,
         may_retry: may_operate && !service.monitor_service().is_monitor(&visitor.caller, row.task),
     })
@@ -172,23 +242,30 @@ pub(super) fn why(row: &ExecutionRow) -> String {
 
 async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<OpenExecutionRow, PageError> {
     let service = &visitor.call.service;
+    if let Some(reason) = service.task_service().wait_reason(row.id) {
+        return Ok(OpenExecutionRow {
+            id: row.id.to_string(),
+            name: task_name(visitor, row.task),
+            icon: if row.status == Status::Retrying { StatusIcon::of(row.status) } else { WAITING },
+            since: format_duration(now.since(row.fired_at.unwrap_or(row.scheduled_at))),
+            detail: visitor.zone.localize(&reason),
+            bar: None,
+        });
+    }
     let lasted = row.started_at.map(|began| now.since(began));
     let typical = median_duration(visitor, row.task).await?.filter(|typical| typical.0 > 0);
     let text = row.progress.as_ref().map(|progress| format!("{} % {}", progress.percent, progress.message));
-    let waits = || service.execution_service().standing(row.id)?.waiting_for;
     let share = match (&row.progress, lasted, typical) {
         (Some(progress), ..) => Some(f64::from(progress.percent)),
         // The typical duration is at two thirds of the bar, which leaves room for overruns.
         (None, Some(lasted), Some(typical)) => Some(lasted.0 as f64 * 66.0 / typical.0 as f64),
         _ => None,
     };
-    let detail = text
-        .or_else(waits)
-        .or_else(|| typical.map(|typical| format!("Usually takes {}", format_duration(typical))));
-    let name = service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+    let detail =
+        text.or_else(|| typical.map(|typical| format!("Usually takes {}", format_duration(typical))));
     Ok(OpenExecutionRow {
         id: row.id.to_string(),
-        name: name.unwrap_or_else(|| row.task.to_string()),
+        name: task_name(visitor, row.task),
         icon: StatusIcon::of(row.status),
         since: lasted.map_or_else(|| "queued".into(), format_duration),
         detail: detail.unwrap_or_default(),
@@ -196,42 +273,18 @@ async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<
     })
 }
 
-fn headline(failing: usize, alerts: usize, is_quiet: bool, is_new: bool) -> String {
+fn headline(failing: usize, is_partial: bool, alerts: usize, quiet_period: Option<&str>) -> String {
     let raised = counted(alerts, "alert is raised", "alerts are raised");
-    let tasks = if failing > FAILING_TASKS_MAX {
-        format!("More than {FAILING_TASKS_MAX}")
-    } else {
-        failing.to_string()
-    };
+    let tasks = format!("{}{}", if is_partial { "At least " } else { "" }, grouped(failing));
     match (failing, alerts) {
-        _ if is_new => "Nothing is scheduled yet".into(),
-        (0, 0) if is_quiet => "Nothing has run in 24 hours".into(),
+        (0, 0) if let Some(period) = quiet_period => format!("Nothing has run in {period}"),
+        (0, 0) if is_partial => "No failures among the tasks checked".into(),
         (0, 0) => "All tasks are healthy".into(),
         (0, _) => raised,
         (1, 0) => "One task needs attention".into(),
         (_, 0) => format!("{tasks} tasks need attention"),
         (1, _) => format!("One task needs attention, and {raised}"),
         _ => format!("{tasks} tasks need attention, and {raised}"),
-    }
-}
-
-fn summary(metrics: &ExecutionAggregates) -> String {
-    let count = |of: &[Status]| of.iter().map(|status| metrics.of_status(*status)).sum::<u64>();
-    let parts = [
-        (count(&[Status::Succeeded]), "succeeded"),
-        (count(&Status::FAILURES), "failed"),
-        (count(&[Status::Skipped]), "skipped"),
-        (count(&[Status::Cancelled]), "cancelled"),
-        (count(&[Status::Running]), "running"),
-        (count(&[Status::Queued, Status::Retrying]), "queued"),
-    ];
-    let parts: Vec<String> =
-        parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
-    match metrics.count() {
-        0 => "Each execution appears as a mark on this line.".into(),
-        all => {
-            format!("{} in 24 hours: {}.", counted(all as usize, "execution", "executions"), parts.join(", "))
-        }
     }
 }
 
@@ -283,7 +336,7 @@ mod tests {
 
     #[test]
     fn the_headline_says_when_it_has_not_counted_every_failing_task() {
-        assert_eq!(headline(100, 0, false, false), "100 tasks need attention");
-        assert_eq!(headline(101, 0, false, false), "More than 100 tasks need attention");
+        assert_eq!(headline(100, false, 0, None), "100 tasks need attention");
+        assert_eq!(headline(10_000, true, 0, None), "At least 10,000 tasks need attention");
     }
 }

@@ -1,4 +1,9 @@
-//! The task list and the page of one task.
+//! The page of one task. The task list is in the submodules.
+
+pub(super) mod list;
+mod list_query;
+mod marks;
+pub(super) mod selection;
 
 use actix_web::web::Form;
 use askama::Template;
@@ -10,72 +15,25 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::words::Words as _;
 use escapement_formats::json;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::schedules::occurrence_input::pause_terms;
+use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::redaction::conceal_json;
-use escapement_service::{TaskFilter, TaskState, TaskView};
+use escapement_service::{TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::csv::{optional_cell, pages};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::monitor::MonitorSection;
 use super::now::why;
 use super::zone::Zone;
 use crate::problem::Problem;
-use crate::request::Parameters;
 
-/// Tasks per page.
-const ROWS: usize = 50;
-/// Tasks read per batch for the CSV.
-const CSV_PAGE: usize = 1_000;
-const CSV_HEAD: &str =
-    "task_id,task,state,schedule,labels,owner,next_fire_at,last_status,last_finished_at,failures_in_a_row";
-/// Executions shown as marks in a row.
-const MARKED: usize = 20;
 /// Executions and upcoming fires on a task's page.
 const EXECUTIONS: usize = 30;
 const FIRES: usize = 5;
-/// The width of a mark, including the gap after it.
-const MARK_WIDTH: usize = 6;
-
-#[derive(Template)]
-#[template(path = "tasks.html", config = "src/dashboard/askama.toml")]
-struct Tasks {
-    frame: Frame,
-    headline: String,
-    may_create: bool,
-    search: String,
-    csv: String,
-    /// Each filter: its name, its query, and whether it is on.
-    filters: Vec<(&'static str, String, bool)>,
-    rows: Vec<TaskRow>,
-    next: Option<String>,
-}
-
-struct TaskRow {
-    id: String,
-    name: String,
-    labels: String,
-    icon: Option<StatusIcon>,
-    schedule: String,
-    marks: Marks,
-    next: Result<DisplayTime, &'static str>,
-}
-
-/// The latest executions, oldest first, as SVG paths: succeeded, failed, unfinished, and skipped or
-/// cancelled.
-struct Marks {
-    title: String,
-    succeeded: String,
-    failed: String,
-    open: String,
-    skipped: String,
-}
 
 #[derive(Template)]
 #[template(path = "task.html", config = "src/dashboard/askama.toml")]
@@ -89,15 +47,19 @@ struct TaskPage {
     icon: Option<StatusIcon>,
     state: String,
     schedule: String,
-    /// Each upcoming fire in the schedule's time zone, with a note.
+    /// Each upcoming fire, with a note.
     next: Vec<(DisplayTime, String)>,
     monitor: Option<MonitorSection>,
     steps: Vec<super::task_steps::DefinedStep>,
     runs: Vec<ExecutionListRow>,
     definition: String,
-    /// The label of the button that starts the task. A scheduled monitor has none, because a start would make it
-    /// expect a ping that its job does not send.
-    run_label: Option<&'static str>,
+    /// Why no worker can start its execution.
+    unserved: Option<String>,
+    /// Each label, with the path of the tasks that have it.
+    labels: Vec<(String, String)>,
+    can_start: bool,
+    has_timers: bool,
+    may_create: bool,
     may_operate: bool,
     may_change: bool,
     has_tests: bool,
@@ -115,94 +77,39 @@ struct ExecutionListRow {
     why: String,
 }
 
-/// Returns the search text as typed, and the resulting filter.
-fn read_filter(parameters: &mut Parameters) -> (String, TaskFilter) {
-    let search = parameters.text("name").unwrap_or_default();
-    let state = parameters.choice("state", TaskState::WORDS);
-    let label = search.split_once('=').map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
-    let part = Some(search.clone()).filter(|part| !part.is_empty() && label.is_none());
-    (search, TaskFilter { state, label, search: part, ..TaskFilter::default() })
-}
+const FAILING: StatusIcon = StatusIcon { shape: "no", tone: "no", label: "Failing" };
+pub(super) const WAITING: StatusIcon = StatusIcon { shape: "hold", tone: "hold", label: "Waiting" };
 
-/// Exports every matching task.
-pub(super) async fn csv(visitor: Visitor) -> Page {
-    let mut parameters = visitor.call.parameters()?;
-    let (_, filter) = read_filter(&mut parameters);
-    parameters.finish()?;
-    let service = visitor.call.service.clone();
-    let caller = visitor.caller;
-    let read = move |after: Option<TaskId>| {
-        let service = service.clone();
-        let caller = caller.clone();
-        let filter = filter.clone();
-        async move {
-            let page = service.task_service().tasks(&caller, &filter, after, CSV_PAGE).await?;
-            let cells = |task: &TaskView| {
-                cells(task, service.schedule_service().describe_schedule(&caller, &task.definition))
-            };
-            Ok((page.items.iter().map(cells).collect(), page.next.map(Some)))
-        }
-    };
-    pages("tasks", CSV_HEAD, None, read).await
-}
-
-fn cells(task: &TaskView, schedule: String) -> Vec<String> {
-    let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
-    vec![
-        task.id.to_string(),
-        task.definition.name.clone(),
-        task.state.word().to_owned(),
-        schedule,
-        labels.collect::<Vec<_>>().join(" "),
-        task.owner.to_string(),
-        optional_cell(task.next_fire_at),
-        optional_cell(task.last_execution.map(|last| last.status.name())),
-        optional_cell(task.last_execution.map(|last| last.finished_at)),
-        task.failures.to_string(),
-    ]
-}
-
-pub(super) async fn list(visitor: Visitor) -> Page {
-    let mut parameters = visitor.call.parameters()?;
-    let (search, filter) = read_filter(&mut parameters);
-    let after: Option<TaskId> = parameters.id("after");
-    parameters.finish()?;
-    let state = filter.state;
-    let service = &visitor.call.service;
-    let now = service.now();
-    let found = service.task_service().tasks(&visitor.caller, &filter, after, ROWS).await?;
-    let more = if found.next.is_some() { " or more" } else { "" };
-    let headline = format!("{}{more}", counted(found.items.len(), "task", "tasks"));
-    let all = |page: &str, state: Option<&str>| {
-        let state = state.map(|state| format!("state={state}&")).unwrap_or_default();
-        format!("{page}?{state}name={}", encoded(&search))
-    };
-    let query = |state: Option<&str>| all("/tasks", state);
-    let csv = all("/tasks/csv", state.map(TaskState::word));
-    let is_on = |wanted: Option<TaskState>| state == wanted;
-    let filters = vec![
-        ("All", query(None), is_on(None)),
-        ("Active", query(Some("active")), is_on(Some(TaskState::Active))),
-        ("Paused", query(Some("paused")), is_on(Some(TaskState::Paused))),
-        ("Finished", query(Some("finished")), is_on(Some(TaskState::Finished))),
-    ];
-    let next = found.next.map(|next| format!("{}&after={next}", query(state.map(TaskState::word))));
-    let mut rows = Vec::new();
-    for task in found.items {
-        rows.push(row(&visitor, task, now).await?);
+/// The status icon of a task; none while it is healthy and idle.
+fn icon_of(task: &TaskView, condition: TaskCondition) -> Option<StatusIcon> {
+    match condition {
+        TaskCondition { is_failing: true, .. } => Some(FAILING),
+        TaskCondition { is_running: true, .. } => Some(StatusIcon::of(Status::Running)),
+        TaskCondition { is_waiting: true, .. } => Some(WAITING),
+        _ => (task.state == TaskState::Paused).then_some(StatusIcon::PAUSED),
     }
-    let frame = Frame::new("Tasks", "Tasks", &visitor);
-    let may_create = visitor.may_create();
-    Ok(visitor.show(&Tasks { frame, headline, may_create, search, csv, filters, rows, next }))
 }
 
-/// The status icon of a paused or failing task.
-fn icon_of(task: &TaskView) -> Option<StatusIcon> {
-    let failed = task.last_execution.filter(|last| Status::FAILURES.contains(&last.status));
-    match task.state {
-        TaskState::Paused => Some(StatusIcon::PAUSED),
-        _ => failed.map(|last| StatusIcon::of(last.status)),
+/// Formats a count with thousands separators.
+pub(super) fn grouped(count: usize) -> String {
+    match count {
+        0..1_000 => count.to_string(),
+        _ => format!("{},{:03}", grouped(count / 1_000), count % 1_000),
     }
+}
+
+/// Truncates user-supplied text, which bounds the size of a list.
+pub(super) fn shortened(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 140;
+    text.char_indices()
+        .nth(CHARACTERS_MAX)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// A scheduled monitor is not started manually: it would expect a ping that its job does not send.
+fn can_start(visitor: &Visitor, task: &TaskView) -> bool {
+    matches!(task.definition.trigger, Trigger::Manual)
+        || !visitor.call.service.monitor_service().is_monitor(&visitor.caller, task.id)
 }
 
 async fn runs(
@@ -212,67 +119,6 @@ async fn runs(
 ) -> Result<Vec<std::sync::Arc<ExecutionRow>>, PageError> {
     let query = ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(count) };
     Ok(visitor.call.service.execution_service().executions(&visitor.caller, &query).await?.items)
-}
-
-async fn row(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<TaskRow, PageError> {
-    let runs = runs(visitor, task.id, MARKED).await?;
-    let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
-    Ok(TaskRow {
-        icon: icon_of(&task),
-        labels: labels.collect::<Vec<_>>().join(" · "),
-        schedule: escapement_domain::schedule::describe(&task.definition.trigger),
-        marks: Marks::of(&runs),
-        next: match (task.next_fire_at, task.state) {
-            (Some(at), _) => Ok(visitor.zone.relative(now, at)),
-            (None, TaskState::Active) if matches!(task.definition.trigger, Trigger::Timer { .. }) => {
-                Err("by timer")
-            }
-            (None, TaskState::Active) => Err("manual"),
-            (None, state) => Err(state.word()),
-        },
-        id: task.id.to_string(),
-        name: task.definition.name,
-    })
-}
-
-impl Marks {
-    fn of(runs: &[std::sync::Arc<ExecutionRow>]) -> Self {
-        let mut succeeded = String::new();
-        let mut failed = String::new();
-        let mut open = String::new();
-        let mut skipped = String::new();
-        let mut counts = [0_usize; 4];
-        for (place, run) in runs.iter().take(MARKED).enumerate() {
-            let x = (MARKED - 1 - place) * MARK_WIDTH;
-            let (kind, path, mark) = match run.status {
-                Status::Succeeded => (0, &mut succeeded, format!("M{x} 3h4v8h-4z")),
-                Status::Failed | Status::TimedOut | Status::Lost => {
-                    (1, &mut failed, format!("M{x} 12h4v9h-4z"))
-                }
-                Status::Queued | Status::Running | Status::Retrying => {
-                    (2, &mut open, format!("M{x} 3h4v8h-4z"))
-                }
-                Status::Cancelled | Status::Skipped => (3, &mut skipped, format!("M{x}.5 13.5h3v4h-3z")),
-            };
-            counts[kind] += 1;
-            path.push_str(&mark);
-        }
-        let labels = ["succeeded", "failed", "unfinished", "skipped or cancelled"];
-        let count_texts: Vec<String> = counts
-            .iter()
-            .zip(labels)
-            .filter(|(count, _)| **count > 0)
-            .map(|(count, what)| format!("{count} {what}"))
-            .collect();
-        let title = match runs.len() {
-            0 => "No executions yet".into(),
-            1 => format!("Last execution: {}", count_texts.join(", ")),
-            count => {
-                format!("Last {}: {}", counted(count, "execution", "executions"), count_texts.join(", "))
-            }
-        };
-        Self { title, succeeded, failed, open, skipped }
-    }
 }
 
 pub(super) async fn show(visitor: Visitor) -> Page {
@@ -293,28 +139,37 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         lasted: row
             .started_at
             .map_or_else(String::new, |began| format_duration(row.finished_at.unwrap_or(now).since(began))),
-        why: why(row),
+        why: visitor.zone.localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
     };
     let mut definition = definition_json(&task.definition);
+    let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
     conceal_json(&mut definition["action"]);
     let steps = super::task_steps::rows(&definition["action"]);
     let definition = Value::from(minimal_fields(&definition, &defaults()));
     // The upcoming fires already show that the task is waiting for its scheduled time.
     let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
+    let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
     let page = TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), &visitor),
         id: id.to_string(),
         steps,
-        icon: icon_of(&task),
+        icon: icon_of(&task, service.task_service().condition(&visitor.caller, id)),
         state: match task.pause.until.filter(|_| task.state == TaskState::Paused) {
             Some(until) => paused_until(&visitor.zone.day(until), task.pause.reason.as_deref()),
-            None => waits.map_or_else(String::new, |wait| wait.detail.clone()),
+            None => waits.map_or_else(String::new, |wait| visitor.zone.localize(&wait.detail)),
         },
-        schedule: explained.schedule,
-        next: explained.next.into_iter().map(|next| fire(visitor.zone, next)).collect(),
-        run_label: (monitor.is_none() || matches!(task.definition.trigger, Trigger::Manual))
-            .then_some("Run now"),
+        schedule: visitor.zone.localize(&explained.schedule),
+        next: explained
+            .next
+            .into_iter()
+            .map(|next| fire(visitor.zone, schedule_zone.as_deref(), next))
+            .collect(),
+        unserved: service.task_service().unserved(&visitor.caller, &[id]).remove(&id),
+        labels: labels.map(|label| (label.clone(), format!("/tasks?label={}", encoded(&label)))).collect(),
+        can_start: can_start(&visitor, &task),
+        has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
+        may_create: visitor.may_create(),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
         runs: last.iter().map(run).collect(),
         definition: format!("{definition:#}"),
@@ -322,7 +177,9 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         may_change: visitor.caller.may_change(&task.owner).is_ok(),
         has_tests: escapement_service::test_results::has_junit(&task.definition.action),
         requested_time,
-        explanation: explained.instant.map_or_else(String::new, |instant| instant.explanation),
+        explanation: explained
+            .instant
+            .map_or_else(String::new, |instant| visitor.zone.localize(&instant.explanation)),
         is_paused: task.state == TaskState::Paused,
         deadline: deadline_sentence(&task.definition),
         loan: loan_sentences(&task, visitor.zone),
@@ -332,13 +189,13 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
-/// An upcoming fire in the schedule's time zone, with the user's local time if it differs.
-fn fire(zone: Zone, next: DisplayedInstant) -> (DisplayTime, String) {
-    let shown = zone.by_schedule(next.at, &next.local);
-    let own = zone.field(next.at);
-    let is_own = next.local.starts_with(&own);
-    let by_own = (!is_own).then(|| format!("{} {}", zone.weekday(next.at), zone.name()));
-    (shown, by_own.into_iter().chain(next.note).collect::<Vec<_>>().join("; "))
+/// An upcoming fire in the viewer's time zone, with the schedule's local time if it differs.
+fn fire(zone: Zone, schedule_zone: Option<&str>, next: DisplayedInstant) -> (DisplayTime, String) {
+    let own = zone.local(next.at).map_or_else(|| next.at.to_string(), |local| local.to_rfc3339());
+    let (_, time) = DisplayTime::day_and_time(&next.local);
+    let differing = schedule_zone.filter(|_| !next.local.starts_with(&zone.field(next.at)));
+    let notes = differing.map(|name| format!("{time} {name}")).into_iter().chain(next.note);
+    (zone.by_schedule(next.at, &own), notes.collect::<Vec<_>>().join("; "))
 }
 
 fn paused_until(until: &DisplayTime, reason: Option<&str>) -> String {

@@ -10,7 +10,7 @@ use escapement_security::Permission;
 use super::ExecutionService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::{ExecutionAggregates, ExecutionQuery, ExecutionRow, TimeWindow};
+use crate::read_models::{ExecutionAggregates, ExecutionPage, ExecutionQuery, ExecutionRow, TimeWindow};
 
 /// How many of the newest failures are searched for tasks that are still failing.
 const FAILURES_MAX: usize = 2_000;
@@ -58,6 +58,39 @@ impl ExecutionService<'_> {
             }
         }
         Ok(found)
+    }
+
+    /// One page of the executions with any of these statuses, newest first; no statuses means all. The scan is
+    /// bounded, so a page may be empty and still have a successor.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn executions_by_status(
+        self,
+        caller: &Caller,
+        query: &ExecutionQuery,
+        statuses: &[Status],
+    ) -> Result<ExecutionPage, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_history(caller.consistency).await?;
+        let mut merged = ExecutionPage::default();
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(merged) };
+        for status in statuses.iter().copied().map(Some).chain(statuses.is_empty().then_some(None)) {
+            let page = self.deps.read_models.executions(tenant, &ExecutionQuery { status, ..*query })?;
+            merged.items.extend(page.items);
+            merged.next = merged.next.max(page.next);
+        }
+        // Beyond the newest cursor, one of the statuses has not been read.
+        merged.items.retain(|row| {
+            Some(row.id) >= merged.next && self.access_service().reaches_task(caller, row.task)
+        });
+        merged.items.sort_by_key(|row| std::cmp::Reverse(row.id));
+        merged.items.dedup_by_key(|row| row.id);
+        if merged.items.len() > query.limit {
+            merged.items.truncate(query.limit);
+            merged.next = merged.items.last().map(|row| row.id);
+        }
+        Ok(merged)
     }
 
     /// The newest executions that have not ended, newest first.

@@ -53,7 +53,7 @@ pub struct TaskPage {
 
 impl TaskFilter {
     /// The index query for this filter.
-    fn wanted(&self) -> BloomQuery {
+    pub(super) fn wanted(&self) -> BloomQuery {
         let mut wanted = BloomQuery::default().in_phase(self.state).of_kind(self.kind);
         for part in self.name.iter().chain(&self.search) {
             wanted = wanted.named(part);

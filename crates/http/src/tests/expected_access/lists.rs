@@ -1,0 +1,10 @@
+//! The access to the lists of tasks and executions, and the page of a task.
+
+use super::Needs::{self, NoLimits};
+use super::Reads::{self, Cookie};
+
+pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
+    (Cookie, "tasks.read", NoLimits, "GET:/executions"),
+    (Cookie, super::OPERATE, NoLimits, "POST:/task-selection"),
+    (Cookie, super::CHANGE, NoLimits, "POST:/task-selection/delete"),
+];

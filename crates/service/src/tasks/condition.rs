@@ -1,0 +1,124 @@
+//! Whether a task is failing, running or waiting, and whether any worker could start it.
+//!
+//! A workflow is judged by its open steps: one that only waits for an approval is not running.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use escapement_domain::execution::state::{Execution, Stage};
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::replica::Replica;
+use escapement_domain::replica::chains::WorkflowRun;
+use escapement_domain::task::rules::Requirement;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::Span;
+
+use super::TaskService;
+use super::wait_reasons::{queued, waiting_for};
+use crate::caller::Caller;
+
+/// Open executions and steps inspected per task.
+const INSPECTED_MAX: usize = 32;
+/// External workers do not register. A queue counts as unserved if none of its executions is leased although one
+/// has waited this long.
+const UNSERVED_AFTER: Span = Span::seconds(10);
+
+/// The current condition of a task. Several may apply at once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskCondition {
+    /// It has neither succeeded nor been resumed since it last failed.
+    pub is_failing: bool,
+    /// An attempt is running.
+    pub is_running: bool,
+    /// An execution or step is queued, held, or waiting for a retry.
+    pub is_waiting: bool,
+}
+
+impl TaskCondition {
+    pub(super) fn of(task: &Task, replica: &Replica) -> Self {
+        let mut condition = Self { is_failing: task.failures > 0, ..Self::default() };
+        for open in open_work(task, replica) {
+            match open.stage {
+                Stage::Running(_) => condition.is_running = true,
+                Stage::RunningSteps { .. } => {
+                    condition.is_running |= blocked_step(open.id, replica).is_none()
+                }
+                Stage::Held | Stage::Queued | Stage::Retrying { .. } => condition.is_waiting = true,
+            }
+        }
+        condition
+    }
+}
+
+fn open_steps(run: ExecutionId, replica: &Replica) -> impl Iterator<Item = ExecutionId> {
+    replica.workflow_run(run).into_iter().flat_map(WorkflowRun::open_steps)
+}
+
+fn open_work<'a>(task: &'a Task, replica: &'a Replica) -> impl Iterator<Item = &'a Execution> {
+    let ids = replica
+        .open_executions_of(task)
+        .flat_map(move |id| std::iter::once(*id).chain(open_steps(*id, replica)));
+    ids.take(INSPECTED_MAX).filter_map(move |id| replica.execution(id).map(|open| &**open))
+}
+
+/// The first open step of a run in which no step is running.
+fn blocked_step(run: ExecutionId, replica: &Replica) -> Option<&Execution> {
+    let steps = || open_steps(run, replica).take(INSPECTED_MAX).filter_map(move |id| replica.execution(id));
+    let is_running = steps().any(|step| matches!(step.stage, Stage::Running(_)));
+    steps().next().filter(|_| !is_running).map(|step| &**step)
+}
+
+fn queue_of(open: &Execution) -> Option<&str> {
+    match &open.rules.requirement {
+        Requirement::Queue(queue) => Some(queue),
+        _ => None,
+    }
+}
+
+impl TaskService<'_> {
+    /// The condition of a task that the caller has already read.
+    #[must_use]
+    pub fn condition(self, caller: &Caller, id: TaskId) -> TaskCondition {
+        self.deps.machine.read(|replica| {
+            let task = replica.tenant_number(caller.tenant()).and_then(|tenant| replica.task(tenant, id));
+            task.map(|task| TaskCondition::of(task, replica)).unwrap_or_default()
+        })
+    }
+
+    /// Why an execution that the caller has already read is waiting; `None` if it runs or has ended.
+    #[must_use]
+    pub fn wait_reason(self, id: ExecutionId) -> Option<String> {
+        self.deps.machine.read(|replica| {
+            waiting_for(replica.execution(id)?, replica)
+                .or_else(|| waiting_for(blocked_step(id, replica)?, replica))
+        })
+    }
+
+    /// Among tasks that the caller has already read, those with an execution for which there is no worker or
+    /// host, each with an explanation.
+    #[must_use]
+    pub fn unserved(self, caller: &Caller, ids: &[TaskId]) -> BTreeMap<TaskId, String> {
+        let now = self.now();
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return BTreeMap::new() };
+        self.deps.machine.read(|replica| {
+            let leased = replica.leased().filter(|open| open.tenant == tenant);
+            let served: BTreeSet<&str> = leased.filter_map(|open| queue_of(open)).collect();
+            let explain = |open: &Execution| match queued(open, replica) {
+                ("no_worker" | "host_unknown" | "host_offline" | "host_not_allowed", detail) => Some(detail),
+                ("queue", _) if now.since(open.queued_at) >= UNSERVED_AFTER => {
+                    let queue = queue_of(open).filter(|queue| !served.contains(queue))?;
+                    Some(format!("no worker is leasing from the queue `{queue}`"))
+                }
+                _ => None,
+            };
+            let of_task = |id: &TaskId| {
+                let work = open_work(replica.task(tenant, *id)?, replica);
+                Some((*id, work.filter(|open| matches!(open.stage, Stage::Queued)).find_map(explain)?))
+            };
+            // A monitor waits for a ping, not for a worker.
+            ids.iter()
+                .filter(|id| replica.monitors().get(tenant, **id).is_none())
+                .filter_map(of_task)
+                .collect()
+        })
+    }
+}

@@ -1,0 +1,206 @@
+//! Counts and sorts tasks by their current condition.
+//!
+//! No index orders tasks by name or condition, so a survey is bounded: it covers the oldest matching tasks, and
+//! adds the others that are failing or have an open execution.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::replica::Replica;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::Timestamp;
+use escapement_security::Permission;
+
+use super::TaskService;
+use super::condition::TaskCondition;
+use super::listing::{SCAN_BATCH, TaskFilter};
+use super::view::TaskState;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// The most tasks that a survey takes from each source: the oldest, the failing, and those with open executions.
+pub const SURVEYED_TASKS_MAX: usize = 10_000;
+/// Open executions of all tenants that are searched for their tasks.
+const OPEN_EXECUTIONS_MAX: usize = 50_000;
+/// Chunks of task slots that are searched for failing tasks: about two million tasks.
+const CHUNKS_MAX: usize = 16_384;
+/// Chunks or tasks inspected between two yields.
+const ITEMS_PER_TURN: usize = 1_024;
+
+/// The order of a survey. Ties are ordered by name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TaskOrder {
+    /// Failing, running, waiting, paused, idle, finished.
+    #[default]
+    Attention,
+    /// By name, ignoring case.
+    Name,
+    /// The earliest next occurrence first, before calendars apply.
+    Next,
+    /// The most recently ended execution first.
+    LastRun,
+    /// The oldest task first.
+    Created,
+}
+
+/// One task of a survey.
+#[derive(Clone, Debug)]
+pub struct SurveyedTask {
+    /// Its id.
+    pub id: TaskId,
+    /// Whether it fires.
+    pub state: TaskState,
+    /// Whether it is failing, running or waiting.
+    pub condition: TaskCondition,
+    lowercase_name: String,
+    next: Timestamp,
+    last_run: Option<Timestamp>,
+}
+
+/// The tasks that match a filter.
+#[derive(Clone, Debug, Default)]
+pub struct TaskSurvey {
+    /// The tasks, in the requested order.
+    pub tasks: Vec<SurveyedTask>,
+    /// How many of them have each `name=value` label.
+    pub labels: BTreeMap<Arc<str>, usize>,
+    /// The number of all matching tasks, if it is known.
+    pub total: Option<usize>,
+    /// Whether matching tasks may be missing.
+    pub is_partial: bool,
+    /// Whether failing tasks may be missing.
+    pub omits_failing: bool,
+    /// Whether running or waiting tasks may be missing.
+    pub omits_open: bool,
+}
+
+impl SurveyedTask {
+    fn attention_rank(&self) -> u8 {
+        match self.state {
+            _ if self.condition.is_failing => 0,
+            _ if self.condition.is_running => 1,
+            _ if self.condition.is_waiting => 2,
+            TaskState::Paused => 3,
+            TaskState::Active => 4,
+            TaskState::Finished => 5,
+        }
+    }
+}
+
+impl TaskSurvey {
+    fn add(&mut self, task: &Task, replica: &Replica) {
+        for label in task.rules.claims.iter().flat_map(|claims| &claims.labels) {
+            *self.labels.entry(label.clone()).or_default() += 1;
+        }
+        let state = task.phase();
+        let next = task.next.into_iter().chain(task.next_moved().map(|(to, _)| to)).min();
+        self.tasks.push(SurveyedTask {
+            id: task.id,
+            state,
+            condition: TaskCondition::of(task, replica),
+            lowercase_name: task.definition.header().map(|it| it.name.to_lowercase()).unwrap_or_default(),
+            next: next.filter(|_| state == TaskState::Active).unwrap_or(Timestamp::MAX),
+            last_run: task.activity.last_execution.map(|last| last.finished_at),
+        });
+    }
+
+    fn sort(&mut self, order: TaskOrder) {
+        self.tasks.sort_by(|left, right| left.lowercase_name.cmp(&right.lowercase_name));
+        match order {
+            TaskOrder::Attention => self.tasks.sort_by_key(SurveyedTask::attention_rank),
+            TaskOrder::Name => {}
+            TaskOrder::Next => self.tasks.sort_by_key(|task| task.next),
+            TaskOrder::LastRun => self.tasks.sort_by_key(|task| Reverse(task.last_run)),
+            TaskOrder::Created => self.tasks.sort_by_key(|task| task.id),
+        }
+    }
+}
+
+impl TaskService<'_> {
+    /// Surveys the matching tasks, taking at most `limit` from each source (see [`SURVEYED_TASKS_MAX`]).
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn survey(
+        self,
+        caller: &Caller,
+        filter: &TaskFilter,
+        order: TaskOrder,
+        limit: usize,
+    ) -> Result<TaskSurvey, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let mut survey = TaskSurvey { total: Some(0), ..TaskSurvey::default() };
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(survey) };
+        let fits = |task: &Task| filter.fits(task) && caller.reaches(task);
+        let mut after = None;
+        loop {
+            after = self.deps.machine.read(|replica| {
+                replica.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
+                    match fits(task) {
+                        true if survey.tasks.len() == limit => survey.is_partial = true,
+                        true => survey.add(task, replica),
+                        false => {}
+                    }
+                    !survey.is_partial
+                })
+            });
+            if after.is_none() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+        survey.total = Some(survey.tasks.len());
+        if survey.is_partial {
+            let last = survey.tasks.last().map(|task| task.id);
+            let mut others = BTreeSet::new();
+            survey.omits_open = !self.find_open(tenant, limit, &mut others);
+            survey.omits_failing = !self.find_failing(tenant, limit, &mut others).await;
+            let others: Vec<TaskId> = others.into_iter().filter(|id| Some(*id) > last).collect();
+            for batch in others.chunks(ITEMS_PER_TURN) {
+                self.deps.machine.read(|replica| {
+                    let tasks = batch.iter().filter_map(|id| replica.task(tenant, *id));
+                    tasks.filter(|task| fits(task)).for_each(|task| survey.add(task, replica));
+                });
+                tokio::task::yield_now().await;
+            }
+            let is_unfiltered = *filter == TaskFilter::default() && caller.principal.limits.is_none();
+            survey.total =
+                is_unfiltered.then(|| self.deps.machine.read(|replica| replica.used(tenant).tasks as usize));
+        }
+        survey.sort(order);
+        Ok(survey)
+    }
+
+    /// Adds the tasks of the oldest open executions. Returns whether those were all.
+    fn find_open(self, tenant: TenantId, limit: usize, found: &mut BTreeSet<TaskId>) -> bool {
+        self.deps.machine.read(|replica| {
+            let all = replica.executions();
+            let mut own = all.values().take(OPEN_EXECUTIONS_MAX).filter(|open| open.tenant == tenant);
+            found.extend(own.by_ref().take(limit).map(|open| open.task));
+            own.next().is_none() && all.len() <= OPEN_EXECUTIONS_MAX
+        })
+    }
+
+    /// Adds failing tasks. Returns whether those were all. The history would be quicker to search, but there one
+    /// task that fails often hides the others.
+    async fn find_failing(self, tenant: TenantId, mut limit: usize, found: &mut BTreeSet<TaskId>) -> bool {
+        let slots = self.deps.machine.read(|replica| replica.tasks().clone());
+        for batch in slots.chunks().chunks(ITEMS_PER_TURN).take(CHUNKS_MAX / ITEMS_PER_TURN) {
+            for chunk in batch {
+                for task in chunk.0.iter().flatten().filter(|task| task.failures > 0 && task.tenant == tenant)
+                {
+                    if limit == 0 {
+                        return false;
+                    }
+                    limit -= 1;
+                    found.insert(task.id);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        slots.chunks().len() <= CHUNKS_MAX
+    }
+}
