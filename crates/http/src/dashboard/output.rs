@@ -32,7 +32,7 @@ impl Line {
 }
 
 /// Splits text at its colour codes (ECMA-48, 8.3.117) and drops other control sequences.
-fn pieces(text: &str) -> Vec<StyledSpan> {
+pub(super) fn pieces(text: &str) -> Vec<StyledSpan> {
     // A carriage return restarts the line.
     let text = text.trim_end_matches(['\r', '\n']);
     let text = text.rsplit('\r').next().unwrap_or_default();

@@ -1,23 +1,32 @@
 //! The page of one execution: its output and its history.
 
+mod history;
+pub(super) mod log;
+mod log_reader;
+mod log_text;
+mod time_bar;
+
 use askama::Template;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
-use escapement_service::executions::service::LogQuery;
-use escapement_service::read_models::{AttemptRow, ExecutionQuery, ExecutionRow};
+use escapement_domain::timestamp::Timestamp;
+use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency, Service};
 
+use self::history::ExecutionHistory;
+use self::log::{LogRequest, LogView};
+use self::time_bar::{TimeBar, expected_end};
 use super::chain::Chain;
+use super::confirm::Confirmation;
 use super::csv::{optional_cell, pages};
-use super::formatting::{DisplayTime, StatusIcon, format_duration};
+use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_duration};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::now::why;
-use super::output::Line;
 use super::run_steps::{ItemFilter, RunSteps, step_heading};
-use super::zone::Zone;
 
-/// Lines that a page shows.
-const LINES: usize = 1_000;
+/// How much of the parameters and of the result is shown until the user asks for all.
+const VALUE_BYTES_MAX: usize = 4 * 1024;
+const DELETED_TASK: &str = "A deleted task";
 /// Executions read per batch for the CSV.
 const PAGE: usize = 1_000;
 const CSV_HEAD: &str =
@@ -33,14 +42,14 @@ struct ExecutionPage {
     due: DisplayTime,
     icon: StatusIcon,
     state: String,
-    /// Each attempt: its number, and whether it is the one whose output is shown.
-    attempts: Vec<(u32, bool)>,
-    lines: Vec<Line>,
-    has_more: bool,
-    history: Vec<(DisplayTime, String, String)>,
+    bar: Option<TimeBar>,
+    log: LogView,
+    history: ExecutionHistory,
     /// The values of its parameters as indented JSON.
     parameters: Option<String>,
     result: String,
+    are_parameters_cut: bool,
+    is_result_cut: bool,
     chain: Option<Chain>,
     /// The steps of its workflow.
     run_steps: Option<RunSteps>,
@@ -51,6 +60,8 @@ struct ExecutionPage {
     has_tests: bool,
     has_artifacts: bool,
     awaits_approval: bool,
+    has_task: bool,
+    may_edit: bool,
     may_cancel: bool,
     may_retry: bool,
     /// Whether it was skipped by its condition, which only a forced retry overrides.
@@ -59,22 +70,27 @@ struct ExecutionPage {
 
 pub(super) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
-    let requested = parameters.number("attempt", 1..=u64::from(u32::MAX));
+    let request = LogRequest::read(&mut parameters);
+    let is_full = parameters.flag("full");
     let items = ItemFilter::read(&mut parameters);
     parameters.finish()?;
     let service = &visitor.call.service;
     let caller = &visitor.caller;
     let row = service.execution_service().execution(caller, visitor.call.execution()?).await?;
-    let attempt = requested.and_then(|requested| u32::try_from(requested).ok()).unwrap_or(row.attempt);
-    let query = LogQuery { attempt: Some(attempt), after: None, limit: LINES };
-    let output = service.execution_service().execution_logs(caller, row.id, query).await?;
+    let log = LogView::of(&visitor, &row, &request, format!("/executions/{}", row.id)).await?;
     let task = service.task_service().task(caller, row.task).await.ok();
     let may_operate = visitor.may_operate(task.as_ref().map_or("", |task| &task.owner));
-    let name = task.map_or_else(|| "A deleted task".into(), |task| task.definition.name);
+    let has_task = task.is_some();
+    let may_edit = task.as_ref().is_some_and(|task| caller.may_change(&task.owner).is_ok());
+    let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.definition.name);
     let is_monitor = service.monitor_service().is_monitor(caller, row.task);
     // A monitor's result is the ping's body, which is also its output.
-    let repeats_output = is_monitor && !output.items.is_empty() && output.next.is_none();
-    let result = row.result_text().filter(|_| !repeats_output).map(indented);
+    let repeats_output = is_monitor && log.is_whole();
+    let mut result = row.result_text().filter(|_| !repeats_output).map(indented).unwrap_or_default();
+    let values = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+    let mut values = values.filter(|text| *text != "{}").map(indented);
+    let cut = |text: &mut String| !is_full && shortened(text, VALUE_BYTES_MAX);
+    let expected = expected_end(&visitor, &row).await?;
     let is_open = !row.status.is_final();
     let run_steps = RunSteps::of(&visitor, &row, &items, may_operate).await?;
     let step = step_heading(&row);
@@ -83,31 +99,25 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         has_artifacts: row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty())
             || step.is_none() && run_steps.is_some(),
         awaits_approval: service.workflow_service().awaits_approval(row.id),
-        noun: match (&step, &run_steps) {
-            (Some(_), _) => "step",
-            (None, Some(_)) => "run",
-            (None, None) => "execution",
-        },
+        noun: noun(service, &row),
         run_steps,
         step,
-        frame: Frame::new("Tasks", name.clone(), &visitor),
+        frame: Frame::new("Executions", name.clone(), &visitor),
         id: row.id.to_string(),
         task: row.task.to_string(),
         name,
         due: visitor.zone.day(row.scheduled_at),
         icon: StatusIcon::of(row.status),
-        state: state(&visitor, &row),
-        attempts: row.attempts.iter().map(|one| (one.number, one.number == attempt)).collect(),
-        lines: output.items.iter().map(|line| Line::of(line, visitor.zone)).collect(),
-        has_more: output.next.is_some(),
-        history: history(&row, visitor.zone),
-        parameters: row
-            .binding
-            .as_ref()
-            .and_then(|binding| binding.parameters.as_ref()?.text())
-            .filter(|text| *text != "{}")
-            .map(indented),
-        result: result.unwrap_or_default(),
+        state: visitor.zone.localize(&state(&visitor, &row, expected)),
+        bar: TimeBar::of(&visitor, &row, expected),
+        log,
+        history: ExecutionHistory::of(&visitor, &row, is_full).await,
+        are_parameters_cut: values.as_mut().is_some_and(cut),
+        is_result_cut: cut(&mut result),
+        parameters: values,
+        result,
+        has_task,
+        may_edit,
         chain: Chain::of(&visitor, &row).await?,
         has_tests: service.test_result_service().may_have_results(caller, &row),
         may_cancel: may_operate && is_open,
@@ -121,13 +131,40 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
+fn noun(service: &Service, row: &ExecutionRow) -> &'static str {
+    if row.id.is_step() {
+        "step"
+    } else if service.workflow_service().is_workflow(row) {
+        "run"
+    } else {
+        "execution"
+    }
+}
+
+/// The name of an execution's task, followed by that of its step.
+fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
+    let task = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+    let step = step_heading(row).map(|step| format!(" / {step}")).unwrap_or_default();
+    format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
+}
+
+/// Cuts a text that is too long, and returns whether it was.
+fn shortened(text: &mut String, bytes_max: usize) -> bool {
+    let is_too_long = text.len() > bytes_max;
+    if is_too_long {
+        text.truncate(log_text::boundary_before(text, bytes_max));
+        text.push('…');
+    }
+    is_too_long
+}
+
 fn indented(json: &str) -> String {
     serde_json::from_str::<serde_json::Value>(json)
         .map_or_else(|_| json.to_owned(), |value| format!("{value:#}"))
 }
 
 /// The text that follows an execution's status word. It begins with its own space or punctuation.
-fn state(visitor: &Visitor, row: &ExecutionRow) -> String {
+fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>) -> String {
     let service = &visitor.call.service;
     let lasted = row
         .started_at
@@ -137,7 +174,9 @@ fn state(visitor: &Visitor, row: &ExecutionRow) -> String {
     match (row.status, lasted) {
         (Status::Succeeded, Some(lasted)) => format!(" after {lasted}."),
         (Status::Running, Some(lasted)) => {
-            format!(" for {lasted}, attempt {}.{}", row.attempt, progress.unwrap_or_default())
+            let left = expected_end.map(|end| format_rough_duration(end.since(service.now())));
+            let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();
+            format!(" for {lasted}, attempt {}{left}.{}", row.attempt, progress.unwrap_or_default())
         }
         (status, _) if !status.is_final() => {
             let waits =
@@ -152,27 +191,6 @@ fn state(visitor: &Visitor, row: &ExecutionRow) -> String {
             }
         }
     }
-}
-
-/// The execution's history: time, heading and the rest of the sentence, with its leading space or colon.
-fn history(row: &ExecutionRow, zone: Zone) -> Vec<(DisplayTime, String, String)> {
-    let fired = row.fired_at.map(|at| {
-        let late = format_duration(at.since(row.scheduled_at));
-        let due = if row.follows() { "its run" } else { "it" };
-        (zone.clock(at), "Fired".to_owned(), format!(" {late} after {due} was due"))
-    });
-    let begun = |attempt: &AttemptRow| {
-        let heading = format!("Attempt {}", attempt.number);
-        (zone.clock(attempt.started_at), heading, format!(" started on {}", attempt.worker))
-    };
-    let ended = |attempt: &AttemptRow| {
-        let outcome = attempt.outcome?.name().replace('_', " ");
-        let error = attempt.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-        Some((zone.clock(attempt.finished_at?), format!("Attempt {} {outcome}", attempt.number), error))
-    };
-    let attempts =
-        row.attempts.iter().flat_map(|attempt| std::iter::once(begun(attempt)).chain(ended(attempt)));
-    fired.into_iter().chain(attempts).collect()
 }
 
 /// Exports the executions of one task or all tasks in a time range, newest first.
@@ -215,6 +233,41 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
         optional_cell(run.attempts.last().map(|attempt| &attempt.worker)),
         why(run),
     ]
+}
+
+pub(super) async fn confirm_cancel(visitor: Visitor) -> Page {
+    let service = &visitor.call.service;
+    let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
+    let task = service.task_service().task(&visitor.caller, row.task).await.ok();
+    visitor.caller.may_operate(task.as_ref().map_or("", |task| &task.owner))?;
+    let back = format!("/executions/{}", row.id);
+    if row.status.is_final() {
+        return Ok(see_other(&back));
+    }
+    let noun = noun(service, &row);
+    let button = match noun {
+        "step" => "Cancel step",
+        "run" => "Cancel run",
+        _ => "Cancel execution",
+    };
+    let effect = match row.status {
+        _ if service.monitor_service().is_monitor(&visitor.caller, row.task) => {
+            "The monitor stops waiting for this job, but cannot stop the job itself."
+        }
+        Status::Running if noun == "run" => "Its running steps are stopped. Their work is not undone.",
+        Status::Running => "Its running attempt is stopped. Its work is not undone.",
+        _ => "It stops waiting, and no further attempt starts.",
+    };
+    let question = format!("Cancel this {noun} of {}?", full_name(&visitor, &row));
+    Ok(visitor.show(&Confirmation {
+        frame: Frame::new("Executions", question, &visitor),
+        consequence: format!("{effect} The task's schedule does not change."),
+        items: Vec::new(),
+        button,
+        action: format!("{back}/cancel"),
+        fields: Vec::new(),
+        back,
+    }))
 }
 
 pub(super) async fn cancel(visitor: Visitor) -> Page {

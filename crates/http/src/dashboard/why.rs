@@ -33,9 +33,9 @@ impl OccurrenceExplanation {
             name: service
                 .workflow_service()
                 .task_name(caller.tenant(), task)
-                .unwrap_or_else(|| task.to_string()),
+                .unwrap_or_else(|| "A deleted task".into()),
             at: visitor.zone.day(at),
-            explanation: explained.explanation,
+            explanation: visitor.zone.localize(&explained.explanation),
             run: explained.execution.map(|run| run.id.to_string()),
         }))
     }
