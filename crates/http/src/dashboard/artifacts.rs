@@ -1,13 +1,13 @@
 //! The artifacts of an execution: their list, and downloads.
 
+pub(super) mod paging;
+
 use askama::Template;
 use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
 
+use self::paging::ROWS_MAX;
 use super::frame::{Frame, Page, Visitor, encoded};
 use crate::api::executions::artifacts::respond_with_file;
-
-/// Artifacts that the page lists.
-const LISTED_MAX: usize = 1_000;
 
 #[derive(Template)]
 #[template(path = "artifacts.html", config = "src/dashboard/askama.toml")]
@@ -16,7 +16,7 @@ struct ArtifactsPage {
     id: String,
     name: String,
     files: Vec<FileLink>,
-    has_more: bool,
+    next: Option<String>,
 }
 
 struct FileLink {
@@ -54,19 +54,30 @@ impl FileLink {
 }
 
 pub(super) async fn list(visitor: Visitor) -> Page {
-    visitor.call.parameters()?.finish()?;
+    let mut parameters = visitor.call.parameters()?;
+    let after = parameters.cursor(|text| {
+        let fields: Option<Vec<u32>> = text.split('.').map(|field| field.parse().ok()).collect();
+        fields?.try_into().ok()
+    });
+    parameters.finish()?;
     let service = &visitor.call.service;
     let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
-    let query = ArtifactQuery { attempt: None, after: None, limit: LISTED_MAX };
+    let query = ArtifactQuery { attempt: None, after, limit: ROWS_MAX };
     let found = service.execution_service().artifacts(&visitor.caller, row.id, query).await?;
     let name = service.workflow_service().task_name(visitor.caller.tenant(), row.task);
     let name = name.unwrap_or_else(|| "A deleted task".into());
     let page = ArtifactsPage {
-        frame: Frame::new("Tasks", format!("Artifacts of {name}"), &visitor),
+        frame: Frame::new("Executions", format!("Artifacts of {name}"), &visitor),
         id: row.id.to_string(),
         name,
         files: found.items.iter().map(FileLink::of).collect(),
-        has_more: found.next.is_some(),
+        next: found.next.map(|next| {
+            format!(
+                "/executions/{}/artifacts?cursor={}",
+                row.id,
+                next.map(|field| field.to_string()).join(".")
+            )
+        }),
     };
     Ok(visitor.show(&page))
 }

@@ -130,8 +130,10 @@ impl Chain {
                 let begin = from_x + WIDTH;
                 let from = from_y + HEIGHT / 2;
                 let to = y + HEIGHT / 2;
-                let middle = usize::midpoint(begin, x);
-                let path = format!("M{begin} {from}C{middle} {from} {middle} {to} {x} {to}");
+                // An edge that skips columns bends only in the last gap, so it does not curve into another box.
+                let bend = x.saturating_sub(COLUMN - WIDTH);
+                let middle = usize::midpoint(bend, x);
+                let path = format!("M{begin} {from}H{bend}C{middle} {from} {middle} {to} {x} {to}");
                 wires.push((path, step.is_reached));
             }
             steps.push(ChainStep { x, y, ..step });

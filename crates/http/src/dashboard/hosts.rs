@@ -1,15 +1,16 @@
 //! The hosts page: agents, and the nodes that are hosts.
 
+pub(super) mod detail;
+
 use askama::Template;
 use escapement_domain::agent::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentView};
 
+use super::artifacts::paging::{first_row, fitted};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
 
-/// Hosts that a page shows.
-const HOSTS_PER_PAGE: usize = 200;
 /// Running attempts of one host that are linked.
 const ATTEMPTS_LINKED: usize = 3;
 const CONDITIONS: [&str; 5] = ["online", "stopped", "offline", "drained", "revoked"];
@@ -21,6 +22,7 @@ struct HostsPage {
     headline: String,
     has_hosts: bool,
     may_manage: bool,
+    was_revoked: bool,
     search: String,
     /// The filters by condition: label, address, and whether it is the current one.
     filters: Vec<(String, String, bool)>,
@@ -91,12 +93,12 @@ fn headline(hosts: &[AgentView]) -> String {
 }
 
 impl HostRow {
-    fn of(visitor: &Visitor, view: &AgentView) -> Self {
+    fn of(visitor: &Visitor, view: &AgentView, attempts_max: usize) -> Self {
         let service = &visitor.call.service;
         let agent = &view.agent;
         let attempt = |attempt: &AgentAttemptView| {
             let name = service.workflow_service().task_name(visitor.caller.tenant(), attempt.task);
-            let name = name.unwrap_or_else(|| attempt.task.to_string());
+            let name = name.unwrap_or_else(|| "A deleted task".into());
             (format!("/executions/{}", attempt.execution), name, attempt.is_unreachable)
         };
         let may_drain = visitor.caller.may(Permission::DrainAgents).is_ok()
@@ -115,7 +117,7 @@ impl HostRow {
                 view.attempts.len(),
                 counted(agent.report.slots as usize, "slot", "slots")
             ),
-            attempts: view.attempts.iter().take(ATTEMPTS_LINKED).map(attempt).collect(),
+            attempts: view.attempts.iter().take(attempts_max).map(attempt).collect(),
             action: may_drain.then(|| (format!("/hosts/{}/{change}", encoded(&view.name)), button)),
         }
     }
@@ -125,8 +127,8 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let search = parameters.text("search").unwrap_or_default();
     let only = parameters.choice("condition", &CONDITIONS.map(|name| (name, name)));
-    let start = parameters.number("start", 0..=u64::from(u32::MAX));
-    let start = start.and_then(|start| usize::try_from(start).ok()).unwrap_or(0);
+    let start = first_row(&mut parameters);
+    let was_revoked = parameters.text("done").is_some();
     parameters.finish()?;
     let all = visitor.call.service.agent_service().agents(&visitor.caller).await?;
     let found: Vec<&AgentView> = all.iter().filter(|view| matches_search(view, search.trim())).collect();
@@ -137,19 +139,25 @@ pub(super) async fn show(visitor: Visitor) -> Page {
             filters.push((format!("{count} {name}"), address(&search, Some(name), 0), only == Some(name)));
         }
     }
-    let mut listed =
-        found.into_iter().filter(|view| only.is_none_or(|only| only == condition(view))).skip(start);
-    let hosts = listed.by_ref().take(HOSTS_PER_PAGE).map(|view| HostRow::of(&visitor, view)).collect();
-    let page = HostsPage {
+    let mut listed: Vec<_> =
+        found.into_iter().filter(|view| only.is_none_or(|only| only == condition(view))).collect();
+    listed.sort_by_key(|view| condition(view) != "offline");
+    let page = fitted(|limit| HostsPage {
         frame: Frame::new("Hosts", "Hosts", &visitor),
         headline: headline(&all),
         has_hosts: !all.is_empty(),
         may_manage: visitor.caller.may(Permission::ManageAgents).is_ok(),
-        next: listed.next().map(|_| address(&search, only, start + HOSTS_PER_PAGE)),
-        search,
-        filters,
-        hosts,
-    };
+        was_revoked,
+        next: (listed.len() > start + limit).then(|| address(&search, only, start + limit)),
+        search: search.clone(),
+        filters: filters.clone(),
+        hosts: listed
+            .iter()
+            .skip(start)
+            .take(limit)
+            .map(|view| HostRow::of(&visitor, view, ATTEMPTS_LINKED))
+            .collect(),
+    });
     Ok(visitor.show(&page))
 }
 
@@ -164,5 +172,6 @@ pub(super) async fn undrain(visitor: Visitor) -> Page {
 async fn set_drained(visitor: &Visitor, is_drained: bool) -> Page {
     let name = visitor.call.text_segment("name");
     visitor.call.service.agent_service().drain_agent(&visitor.caller, &name, is_drained).await?;
-    Ok(see_other("/hosts"))
+    let is_from_detail = visitor.call.parameters()?.has("detail");
+    Ok(see_other(&if is_from_detail { format!("/hosts/{}", encoded(&name)) } else { "/hosts".into() }))
 }

@@ -1,4 +1,7 @@
-//! The monitor section of a task's page.
+//! Monitors: their section on a task's page, their list and their ping URLs.
+
+pub(super) mod list;
+pub(super) mod ping_url;
 
 use escapement_domain::monitor::{MonitorState, PingKind};
 use escapement_service::monitors::MonitorView;

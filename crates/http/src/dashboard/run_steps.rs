@@ -18,7 +18,9 @@ use crate::problem::Problem;
 use crate::request::Parameters;
 
 /// Items of a matrix that a page shows.
-const ITEMS_PER_PAGE: usize = 100;
+const ITEMS_PER_PAGE: usize = 50;
+/// Steps that a page draws and lists.
+const STEPS_PER_PAGE: usize = 40;
 
 /// Which items of which matrix a page lists.
 pub(super) struct ItemFilter {
@@ -26,6 +28,8 @@ pub(super) struct ItemFilter {
     status: Option<Status>,
     /// The position of the first item.
     start: u32,
+    /// A step that the page must show.
+    around: Option<String>,
 }
 
 impl ItemFilter {
@@ -33,6 +37,7 @@ impl ItemFilter {
         let start = parameters.number("start", 0..=u64::from(u32::MAX));
         Self {
             step: parameters.text("step"),
+            around: parameters.text("around"),
             status: parameters.choice("status", &Status::ALL.map(|status| (status.name(), status))),
             start: start.and_then(|start| u32::try_from(start).ok()).unwrap_or(0),
         }
@@ -45,6 +50,8 @@ pub(super) struct RunSteps {
     pub(super) page: String,
     pub(super) graph: Chain,
     pub(super) steps: Vec<StepLine>,
+    /// The pages of a large workflow: address, label, and whether it is the current one.
+    pub(super) pages: Vec<(String, String, bool)>,
     pub(super) matrix: Option<MatrixPage>,
     /// The page and the step's name of each approval that waits.
     pub(super) approvals: Vec<(String, String)>,
@@ -60,6 +67,10 @@ pub(super) struct StepLine {
     pub(super) duration: String,
     /// Why it has its status, or the counts of its items.
     pub(super) detail: String,
+    /// The steps that it waits for.
+    pub(super) after: String,
+    /// The bar of a matrix: the tone of each status, with its offset and width in per cent.
+    pub(super) shares: Vec<(&'static str, usize, usize)>,
 }
 
 /// Some items of a matrix.
@@ -91,15 +102,22 @@ impl RunSteps {
             Ok(Some(run)) => run,
             Err(error) => return Err(error.into()),
         };
-        let steps: Vec<StepLine> = run.steps.iter().map(|step| step_line(visitor, &run, step)).collect();
+        let current = focused_step(&run, row, filter) / STEPS_PER_PAGE;
+        let shown = run.steps.chunks(STEPS_PER_PAGE).nth(current).unwrap_or_default();
+        let pages = run.steps.chunks(STEPS_PER_PAGE).enumerate().map(|(number, steps)| {
+            let before = number * STEPS_PER_PAGE;
+            let address = format!("/executions/{id}?around={}", encoded(&steps[0].name));
+            (address, format!("Steps {} to {}", before + 1, before + steps.len()), number == current)
+        });
+        let steps: Vec<StepLine> = shown.iter().map(|step| step_line(visitor, &run, step)).collect();
         let node = |(step, line): (&WorkflowStep, &StepLine)| {
-            let position = |name: &Arc<str>| run.steps.iter().position(|other| other.name == *name);
+            let position = |name: &Arc<str>| shown.iter().position(|other| other.name == *name);
             let node = ChainStep {
                 page: line.page.clone(),
                 name: line.name.clone(),
                 icon: line.icon,
-                status_text: if step.status.is_some() { line.duration.clone() } else { line.detail.clone() },
-                after: step.needs.join(" and "),
+                status_text: node_text(step, line),
+                after: line.after.clone(),
                 is_here: step.rows().any(|own| own.id == row.id),
                 is_reached: step.status.is_some(),
                 x: 0,
@@ -107,11 +125,10 @@ impl RunSteps {
             };
             (node, step.needs.iter().filter_map(position).collect())
         };
-        let nodes = run.steps.iter().zip(&steps).map(node).collect();
+        let nodes = shown.iter().zip(&steps).map(node).collect();
         let listed = match &filter.step {
             Some(name) => Some(run.step(name).ok_or_else(|| Problem::not_found("the run has no such step"))?),
-            // The hosts are what a visitor looks for in a run on each host.
-            None => run.steps.iter().find(|step| step.is_on_each_host()).filter(|_| !row.id.is_step()),
+            None => default_matrix(&run).filter(|_| !row.id.is_step()),
         };
         let approval = |step: &WorkflowStep| {
             let held = step.row.as_ref()?.id;
@@ -122,6 +139,7 @@ impl RunSteps {
             page: format!("/executions/{id}"),
             graph: Chain::lay_out(id, run.row.status.name(), nodes),
             steps,
+            pages: pages.collect(),
             matrix: listed.map(|step| matrix_page(visitor, &run, step, filter)),
             approvals: run.steps.iter().filter_map(approval).collect(),
             may_retry: may_operate
@@ -130,6 +148,60 @@ impl RunSteps {
                 && run.task_name.is_some(),
         }))
     }
+}
+
+/// The position of the requested step, else of the execution's own, the first failed or the first active one.
+fn focused_step(run: &WorkflowView, row: &ExecutionRow, filter: &ItemFilter) -> usize {
+    let name = filter.around.as_deref().or(filter.step.as_deref()).or(row.step_name());
+    let first = |test: fn(Status) -> bool| run.steps.iter().position(|step| step.status.is_some_and(test));
+    let named = run.steps.iter().position(|step| Some(&*step.name) == name);
+    named.or_else(|| first(is_failure)).or_else(|| first(|status| !status.is_final())).unwrap_or(0)
+}
+
+fn is_failure(status: Status) -> bool {
+    matches!(status, Status::Failed | Status::Lost | Status::TimedOut)
+}
+
+fn failed_items(step: &WorkflowStep) -> usize {
+    step.items.values().filter(|row| is_failure(row.status)).count()
+}
+
+/// The matrix that a run's page opens with: one with failures, else an unfinished one, else one of hosts.
+fn default_matrix(run: &WorkflowView) -> Option<&WorkflowStep> {
+    let matrices = run.steps.iter().filter(|step| !step.items.is_empty());
+    matrices.min_by_key(|step| {
+        (failed_items(step) == 0, step.status.is_some_and(Status::is_final), !step.is_on_each_host())
+    })
+}
+
+/// The second line of a step's box in the graph.
+fn node_text(step: &WorkflowStep, line: &StepLine) -> String {
+    if step.status.is_none() {
+        return line.detail.clone();
+    }
+    let total = step.items.len() + step.not_started();
+    let ended = step.items.values().filter(|row| row.status.is_final()).count();
+    match (total, failed_items(step)) {
+        (0, _) if line.duration.is_empty() => line.icon.label.to_lowercase(),
+        (0, _) => line.duration.clone(),
+        (_, 0) => format!("{ended} of {total} done"),
+        (_, failed) => format!("{failed} of {total} failed"),
+    }
+}
+
+/// Each status gets at least one per cent, so that a single failure stays visible.
+fn shares(step: &WorkflowStep) -> Vec<(&'static str, usize, usize)> {
+    let counts = step.counts();
+    let total = step.items.len() + step.not_started();
+    let mut shares = Vec::new();
+    let (mut items, mut offset) = (0, 0);
+    for (number, (status, count)) in (1..).zip(&counts) {
+        items += count;
+        let end = number + items * (100 - counts.len()) / total;
+        shares.push((StatusIcon::of(*status).tone, offset, end - offset));
+        offset = end;
+    }
+    shares
 }
 
 fn items_address(run: &WorkflowView, step: &WorkflowStep, status: Option<Status>, start: u32) -> String {
@@ -155,12 +227,20 @@ fn step_line(visitor: &Visitor, run: &WorkflowView, step: &WorkflowStep) -> Step
     let unreached = if is_run_open { StatusIcon::SOON } else { StatusIcon::of(Status::Skipped) };
     let has_ended = step.status.is_some_and(Status::is_final);
     let finished = step.rows().filter_map(|row| row.finished_at).max().filter(|_| has_ended);
+    let awaits_approval =
+        step.row.as_ref().is_some_and(|row| service.workflow_service().awaits_approval(row.id));
+    let icon = match awaits_approval {
+        true => StatusIcon { label: "Needs approval", ..StatusIcon::of(Status::Queued) },
+        false => step.status.map_or(unreached, StatusIcon::of),
+    };
     StepLine {
         page,
         name: step.name.to_string(),
-        icon: step.status.map_or(unreached, StatusIcon::of),
+        icon,
         duration: duration(step.rows().filter_map(|row| row.started_at).min(), finished, service.now()),
-        detail,
+        detail: visitor.zone.localize(&detail),
+        after: step.needs.join(" and "),
+        shares: shares(step),
     }
 }
 
@@ -202,7 +282,13 @@ fn matrix_page(
         name: item_name(row).unwrap_or_default(),
         icon: StatusIcon::of(row.status),
         duration: duration(row.started_at, row.finished_at, now),
-        detail: if row.bound_host().is_some() { host_detail(visitor, row) } else { why(row) },
+        detail: visitor.zone.localize(&if row.bound_host().is_some() {
+            host_detail(visitor, row)
+        } else {
+            why(row)
+        }),
+        after: String::new(),
+        shares: Vec::new(),
     };
     MatrixPage {
         heading: match (step.is_on_each_host(), run.steps.len()) {

@@ -6,12 +6,10 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Span;
 use escapement_service::test_results::{CaseCounts, CaseStatus, FlakyCase, MergedCase};
 
+use super::artifacts::paging::{first_row, fitted};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, Visitor, encoded};
 use crate::api::test_results::{executions, status};
-
-/// Rows per page.
-const ROWS: usize = 200;
 
 #[derive(Template)]
 #[template(path = "test_results.html", config = "src/dashboard/askama.toml")]
@@ -22,6 +20,9 @@ struct TestsPage {
     parent: Option<(String, &'static str)>,
     headline: String,
     about: String,
+    /// The path of the page, if its cases can be searched.
+    search_path: Option<String>,
+    search: String,
     problems: Vec<String>,
     /// The text and the path of each filter, and whether it is selected.
     filters: Vec<(String, String, bool)>,
@@ -50,6 +51,8 @@ impl TestsPage {
             parent: None,
             headline,
             about: String::new(),
+            search_path: None,
+            search: String::new(),
             problems,
             filters: Vec::new(),
             rows: Vec::new(),
@@ -62,45 +65,52 @@ impl TestsPage {
 pub(super) async fn of_execution(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let only = status(&mut parameters);
-    let start = parameters.number("start", 0..=u64::from(u32::MAX));
+    let search = parameters.text("search").unwrap_or_default();
+    let start = first_row(&mut parameters);
     parameters.finish()?;
-    let start = start.and_then(|start| usize::try_from(start).ok()).unwrap_or(0);
     let service = &visitor.call.service;
     let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
     let tests = service.test_result_service().execution_tests(&visitor.caller, row.id).await?;
     let counts = tests.counts();
     let path = |status: Option<CaseStatus>, start: usize| {
         let filter = status.map(|status| format!("&status={}", status.name())).unwrap_or_default();
-        format!("/executions/{}/tests?start={start}{filter}", row.id)
+        format!("/executions/{}/tests?start={start}{filter}&search={}", row.id, encoded(&search))
     };
+    let part = search.trim().to_lowercase();
+    let mut cases: Vec<&MergedCase> = tests
+        .cases
+        .iter()
+        .filter(|case| part.is_empty() || case.name.to_lowercase().contains(&part))
+        .collect();
     let filter = |status: CaseStatus| {
-        let count = tests.cases.iter().filter(|case| case.status == status).count();
+        let count = cases.iter().filter(|case| case.status == status).count();
         // The headline counts flaky cases as passed.
         let label = if status == CaseStatus::Passed { "Passed, not flaky" } else { icon(status).label };
         let text = format!("{label} ({count})");
         (count > 0).then(|| (text, path(Some(status), 0), only == Some(status)))
     };
-    let all = (format!("All ({})", counts.total()), path(None, 0), only.is_none());
-    let filters = std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
-    let mut cases =
-        tests.cases.into_iter().filter(|case| only.is_none_or(|only| only == case.status)).skip(start);
+    let all = (format!("All ({})", cases.len()), path(None, 0), only.is_none());
+    let filters: Vec<_> =
+        std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
+    cases.retain(|case| only.is_none_or(|only| only == case.status));
     let named =
-        |case: MergedCase| CaseRow { case: Some(link(row.task, &case.name)), ..case_row(&visitor, case) };
-    let rows = cases.by_ref().take(ROWS).map(named).collect();
+        |case: &&MergedCase| CaseRow { case: Some(link(row.task, &case.name)), ..case_row(&visitor, case) };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
     let about = if row.status.is_final() {
         "The results of all attempts, merged."
     } else {
         "The execution has not ended. Results appear after each attempt."
     };
-    Ok(visitor.show(&TestsPage {
+    Ok(visitor.show(&fitted(|limit| TestsPage {
         parent: Some((format!("/executions/{}", row.id), "execution")),
         about: about.into(),
-        filters,
-        rows,
-        next: cases.next().map(|_| path(only, start + ROWS)),
-        ..TestsPage::new(&visitor, row.task, headline, tests.problems)
-    }))
+        search_path: (counts.total() > 0).then(|| format!("/executions/{}/tests", row.id)),
+        search: search.clone(),
+        filters: filters.clone(),
+        rows: cases.iter().skip(start).take(limit).map(named).collect(),
+        next: (cases.len() > start + limit).then(|| path(only, start + limit)),
+        ..TestsPage::new(&visitor, row.task, headline.clone(), tests.problems.clone())
+    })))
 }
 
 /// The flakiest cases of a task, or with `case` the history of one.
@@ -108,13 +118,17 @@ pub(super) async fn of_task(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let name = parameters.text("case");
     let executions = executions(&mut parameters);
+    let start = first_row(&mut parameters);
     parameters.finish()?;
     let task = visitor.call.task()?;
     let service = visitor.call.service.test_result_service();
     let latest =
         |count: usize| format!("the latest {} with test results", counted(count, "execution", "executions"));
-    let shown =
-        |count: usize| if count > ROWS { format!(" The first {ROWS} are shown.") } else { String::new() };
+    let case = name.as_ref().map(|name| format!("&case={}", encoded(name))).unwrap_or_default();
+    let next = |count: usize, limit: usize| {
+        (count > start + limit)
+            .then(|| format!("/tasks/{task}/tests?executions={executions}&start={}{case}", start + limit))
+    };
     let Some(name) = name else {
         let found = service.flaky_cases(&visitor.caller, task, executions).await?;
         let count = found.cases.len();
@@ -122,31 +136,35 @@ pub(super) async fn of_task(visitor: Visitor) -> Page {
             0 => "No flaky test cases".into(),
             _ => counted(count, "flaky test case", "flaky test cases"),
         };
-        return Ok(visitor.show(&TestsPage {
-            about: format!(
-                "Cases that failed and then passed, in {}.{}",
-                latest(found.executions),
-                shown(count)
-            ),
-            rows: found.cases.into_iter().take(ROWS).map(|case| flaky_row(&visitor, task, case)).collect(),
-            ..TestsPage::new(&visitor, task, headline, found.problems)
-        }));
+        return Ok(visitor.show(&fitted(|limit| TestsPage {
+            about: format!("Cases that failed and then passed, in {}.", latest(found.executions)),
+            rows: found
+                .cases
+                .iter()
+                .skip(start)
+                .take(limit)
+                .map(|case| flaky_row(&visitor, task, case))
+                .collect(),
+            next: next(count, limit),
+            ..TestsPage::new(&visitor, task, headline.clone(), found.problems.clone())
+        })));
     };
     let history = service.case_history(&visitor.caller, task, &name, executions).await?;
     let counts: CaseCounts = history.results.iter().map(|case| case.status).collect();
-    Ok(visitor.show(&TestsPage {
+    Ok(visitor.show(&fitted(|limit| TestsPage {
         parent: Some((format!("/tasks/{task}/tests"), "flaky tests")),
-        about: format!("{counts} in {}.{}", latest(history.executions), shown(counts.total())),
-        rows: history.results.into_iter().take(ROWS).map(|case| case_row(&visitor, case)).collect(),
-        ..TestsPage::new(&visitor, task, name, history.problems)
-    }))
+        about: format!("{counts} in {}.", latest(history.executions)),
+        rows: history.results.iter().skip(start).take(limit).map(|case| case_row(&visitor, case)).collect(),
+        next: next(history.results.len(), limit),
+        ..TestsPage::new(&visitor, task, name.clone(), history.problems.clone())
+    })))
 }
 
 fn link(task: TaskId, name: &str) -> (String, String) {
     (name.to_owned(), format!("/tasks/{task}/tests?case={}", encoded(name)))
 }
 
-fn case_row(visitor: &Visitor, case: MergedCase) -> CaseRow {
+fn case_row(visitor: &Visitor, case: &MergedCase) -> CaseRow {
     let duration = case.duration_ms.map(|millis| format_duration(Span(millis)));
     let attempts = (case.attempts > 1).then(|| format!("{} attempts", case.attempts));
     CaseRow {
@@ -156,11 +174,11 @@ fn case_row(visitor: &Visitor, case: MergedCase) -> CaseRow {
         at: visitor.zone.day(case.source.scheduled_at),
         step: case.source.label(),
         detail: attempts.into_iter().chain(duration).collect::<Vec<_>>().join(", "),
-        message: case.message.unwrap_or_default(),
+        message: case.message.clone().unwrap_or_default(),
     }
 }
 
-fn flaky_row(visitor: &Visitor, task: TaskId, case: FlakyCase) -> CaseRow {
+fn flaky_row(visitor: &Visitor, task: TaskId, case: &FlakyCase) -> CaseRow {
     CaseRow {
         icon: icon(CaseStatus::Flaky),
         case: Some(link(task, &case.name)),
@@ -168,7 +186,7 @@ fn flaky_row(visitor: &Visitor, task: TaskId, case: FlakyCase) -> CaseRow {
         at: visitor.zone.day(case.last.scheduled_at),
         step: case.last.label(),
         detail: format!("flaky in {} of {}, failed in {}", case.flaky, case.results, case.failed),
-        message: case.message.unwrap_or_default(),
+        message: case.message.clone().unwrap_or_default(),
     }
 }
 

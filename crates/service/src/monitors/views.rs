@@ -28,7 +28,7 @@ pub struct MonitorView {
 }
 
 impl MonitorView {
-    fn of(replica: &Replica, task: &Task, monitor: &Arc<Monitor>) -> Result<Self, ServiceError> {
+    pub(super) fn of(replica: &Replica, task: &Task, monitor: &Arc<Monitor>) -> Result<Self, ServiceError> {
         let expected_at = match monitor.expectation {
             Some(ping) => Some(ping.at),
             None if monitor.settings.period.is_some() => None,

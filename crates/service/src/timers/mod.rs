@@ -2,8 +2,10 @@
 
 pub mod input;
 mod service;
+mod summary;
 
 pub use self::service::TimerCounts;
+pub use self::summary::TimerSummary;
 
 crate::feature::feature_service! {
     /// Timers: single future executions of a task, by key.
