@@ -52,6 +52,11 @@ const FIELD_LABELS: [(&str, &str); 39] = [
     ("/labels/", "Label "),
     ("/resources/", "Share of pool "),
 ];
+/// Fields that are shown in the viewer's zone.
+const TIME_FIELDS: [&str; 4] = ["/start_at", "/end_at", "/trigger/at", "/trigger/anchor"];
+/// Fields of a trigger that are listed even if the schedule's sentence changed, because it may omit them.
+const TRIGGER_DETAILS: [&str; 4] =
+    ["/trigger/dst/", "/trigger/anchor", "/trigger/filter", "/trigger/if_past"];
 /// Fields with user-supplied JSON, which are compared as a whole.
 const OPAQUE_FIELDS: [&str; 4] = ["/action/body", "/action/payload", "/action/parameters", "/trigger/filter"];
 
@@ -69,12 +74,19 @@ pub(super) struct Difference {
 /// Compares two definitions. A schedule change is shown as a sentence if the sentences differ.
 pub(super) fn differences(visitor: &Visitor, before: &Definition, after: &Definition) -> Vec<Difference> {
     let schedule = |definition: &Definition| {
-        visitor.call.service.schedule_service().describe_schedule(&visitor.caller, definition)
+        let sentence = visitor.call.service.schedule_service().describe_schedule(&visitor.caller, definition);
+        visitor.zone.localize(&sentence)
     };
     let old = schedule(before);
     let new = schedule(after);
     let is_described = old != new;
     let mut found = between(&definition_json(before), &definition_json(after), is_described);
+    let time_labels = TIME_FIELDS.map(field_label);
+    for difference in found.iter_mut().filter(|difference| time_labels.contains(&difference.what)) {
+        for time in difference.before.iter_mut().chain(&mut difference.after) {
+            *time = visitor.zone.localize(time);
+        }
+    }
     if is_described {
         found.insert(0, Difference { what: "Schedule".into(), before: Some(old), after: Some(new) });
     }
@@ -91,7 +103,10 @@ fn between(before: &Value, after: &Value, is_schedule_described: bool) -> Vec<Di
     let after = leaves(after);
     let pointers: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let differs = pointers.into_iter().filter(|pointer| before.get(*pointer) != after.get(*pointer));
-    let of_schedule = |pointer: &str| pointer.starts_with("/trigger/") || pointer == "/calendars";
+    let of_schedule = |pointer: &str| {
+        let is_detail = TRIGGER_DETAILS.iter().any(|detail| pointer.starts_with(detail));
+        (pointer.starts_with("/trigger/") && !is_detail) || pointer == "/calendars"
+    };
     let changed = differs.filter(|pointer| !(is_schedule_described && of_schedule(pointer)));
     changed
         .map(|pointer| Difference {

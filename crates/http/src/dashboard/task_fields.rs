@@ -1,287 +1,337 @@
-//! Maps between the task form's fields and the JSON document, and merges edits to either.
+//! Maps between the task form's fields and the task's document.
 //!
-//! Invariant: an untouched field changes nothing, and anything the form has no field for stays as written.
+//! A form carries the document that it was rendered from, and only controls whose text differs from that
+//! document are applied. Invariant: an untouched control changes nothing.
+
+mod catalog;
+mod control;
+pub(super) mod layout;
+mod phrases;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod yaml;
 
 use std::collections::BTreeMap;
 
-use escapement_formats::json;
-use serde_json::{Map, Value, json};
+use chrono_tz::Tz;
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::ValidationError;
+use serde_json::{Value, json};
+
+use catalog::{Field, Section, TASK};
 
 /// The fields of the form by their names.
 pub(super) type Fields = BTreeMap<String, String>;
 
-/// The form value for an action or trigger that the form has no field for.
-pub(super) const OTHER: &str = "other";
-/// The actions: form value, API type, and the JSON key that the form field maps to.
-const ACTIONS: [(&str, &str, &str); 3] =
-    [("shell", "process", "shell"), ("http", "http", "url"), ("queue", "queue", "queue")];
-/// The triggers: type, and the JSON key that the form field maps to.
-const TRIGGERS: [(&str, &str); 5] =
-    [("cron", "expression"), ("interval", "every"), ("once", "at"), ("event", "name"), ("manual", "")];
+/// For a selector and a kind: its main control, and the name that a client may use in its place.
+const MAIN_CONTROLS: [(&str, &str, &str, &str); 6] = [
+    ("action", "http", "action.url", "work"),
+    ("action", "queue", "action.queue", "work"),
+    ("trigger", "cron", "when", "when"),
+    ("trigger", "interval", "trigger.every", "when"),
+    ("trigger", "once", "trigger.at", "when"),
+    ("trigger", "event", "trigger.name", "when"),
+];
 
-/// A task being edited, as form fields and as a document.
-#[derive(Clone, Debug, PartialEq)]
+/// The inputs for showing and reading values, apart from the document.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) now: Timestamp,
+    /// The zone of the times in the form, and the default of a new schedule.
+    pub(super) zone: Tz,
+    /// The names of the preceding tasks by id. No name occurs twice.
+    pub(super) task_names: Fields,
+}
+
+/// A task being edited.
 pub(super) struct Draft {
-    /// The document as it is shown.
-    pub(super) text: String,
-    /// The current field values.
-    pub(super) fields: Fields,
-    /// The field values when the page was rendered. A difference is an edit by the user.
-    before: Fields,
-    /// The parsed document, or the parse error.
-    pub(super) document: Result<Value, String>,
+    pub(super) context: Context,
+    /// The document that the controls were rendered from. Always an object.
+    pub(super) base: Value,
+    /// The base with the edits applied. Always an object.
+    pub(super) document: Value,
+    /// The text of the YAML view, if that view is shown.
+    pub(super) yaml: Option<String>,
+    /// The step of the base whose controls are shown.
+    pub(super) step: Option<String>,
+    /// How a schedule in words was read.
+    pub(super) understood: Option<String>,
+    /// The input that could not be applied to the document.
+    pub(super) errors: Vec<ValidationError>,
+    syntax_error_line: Option<usize>,
+    typed: Fields,
 }
 
 impl Draft {
     /// The initial draft for a document.
-    pub(super) fn of(document: Value) -> Self {
-        let fields = fields_of(&document);
-        Self { text: format!("{document:#}"), before: fields.clone(), fields, document: Ok(document) }
+    pub(super) fn of(mut document: Value, context: Context) -> Self {
+        if let Some(steps) = document.pointer_mut("/action/steps").map(Value::take) {
+            set(&mut document, "action", Value::Null);
+            set(&mut document, "steps", steps);
+        }
+        Self {
+            context,
+            base: document.clone(),
+            document,
+            yaml: None,
+            step: None,
+            understood: None,
+            errors: Vec::new(),
+            syntax_error_line: None,
+            typed: Fields::new(),
+        }
     }
 
     /// The initial draft for a new task.
-    pub(super) fn fresh() -> Self {
-        Self::of(json!({
+    pub(super) fn fresh(context: Context) -> Self {
+        let document = json!({
             "name": "",
-            "trigger": { "type": "cron", "expression": "0 2 * * *", "timezone": "UTC" },
+            "trigger": { "type": "cron", "expression": "0 2 * * *", "timezone": context.zone.name() },
             "action": { "type": "process", "shell": "" },
-        }))
+        });
+        Self::of(document, context)
     }
 
-    /// Reads a submitted form. Edited fields override the document.
-    pub(super) fn sent(mut posted: Fields) -> Self {
-        let text = posted.remove("definition").filter(|text| !text.trim().is_empty());
-        let before = posted.remove("before").and_then(|before| serde_json::from_str::<Fields>(&before).ok());
-        let draft = match text.as_deref().map(object) {
-            None => Self::fresh(),
-            Some(Ok(document)) => Self { text: text.unwrap_or_default(), ..Self::of(document) },
-            Some(Err(problem)) => {
-                let before = before.unwrap_or_default();
-                let fields = before.clone().into_iter().chain(posted).collect();
-                return Self { text: text.unwrap_or_default(), fields, before, document: Err(problem) };
+    /// Applies a submitted form to the document that it carries, or else to this draft's.
+    pub(super) fn submit(mut self, mut posted: Fields) -> Self {
+        if let Some(text) = posted.remove("yaml") {
+            return self.with_yaml(text.replace("\r\n", "\n"));
+        }
+        if let Some(text) = posted.remove("definition").filter(|text| !text.trim().is_empty()) {
+            match serde_json::from_str(&text) {
+                Ok(document @ Value::Object(_)) => self = Self::of(document, self.context),
+                _ => return self.with_yaml(text),
             }
-        };
-        let before = before.unwrap_or_else(|| draft.fields.clone());
-        // Browsers submit line breaks as CRLF.
-        let plain = |(name, value): (String, String)| (name, value.replace("\r\n", "\n").trim().to_owned());
-        let is_changed = |(name, value): &(String, String)| {
-            before.get(name).is_some_and(|before| before.trim() != value.as_str())
-        };
-        let changed: Fields = posted.into_iter().map(plain).filter(is_changed).collect();
-        match draft.document {
-            Ok(mut document) if !changed.is_empty() => {
-                put(&mut document, &changed);
-                Self::of(document)
+        }
+        // A client that edits `definition` itself sends the initial texts of its controls as `before`.
+        let before = posted.remove("before").and_then(|text| serde_json::from_str::<Fields>(&text).ok());
+        let before = before.unwrap_or_default();
+        posted.retain(|name, text| {
+            before.get(name).is_none_or(|old| old.trim() != text.replace("\r\n", "\n").trim())
+        });
+        for (selector, kind, name, alias) in MAIN_CONTROLS {
+            if posted.get(selector).map_or(kind_of(&self.base, selector), String::as_str) == kind
+                && !posted.contains_key(name)
+                && let Some(text) = posted.remove(alias)
+            {
+                posted.insert(name.into(), text);
             }
-            document => Self { document, ..draft },
         }
-    }
-
-    /// A field's value; empty if it is missing.
-    pub(super) fn field(&self, name: &str) -> &str {
-        self.fields.get(name).map_or("", String::as_str)
-    }
-
-    /// The original field values, to be sent with the next submission.
-    pub(super) fn before(&self) -> String {
-        json!(self.before).to_string()
-    }
-}
-
-fn object(text: &str) -> Result<Value, String> {
-    json::parse(text.as_bytes()).map_err(|error| error.to_string())?;
-    match serde_json::from_str(text) {
-        Ok(document @ Value::Object(_)) => Ok(document),
-        Ok(_) => Err("a task is a JSON object: `{ … }`".into()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-fn fields_of(document: &Value) -> Fields {
-    let text = |pointer: &str| match document.pointer(pointer) {
-        Some(Value::String(text)) => text.clone(),
-        Some(Value::Null) | None => String::new(),
-        Some(other) => other.to_string(),
-    };
-    let or = |pointer: &str, default_value: &str| match text(pointer) {
-        found if found.is_empty() && document.pointer(pointer).is_none() => default_value.to_owned(),
-        found => found,
-    };
-    let action = text("/action/type");
-    let trigger = text("/trigger/type");
-    let action = ACTIONS.iter().find(|(_, kind, key)| {
-        // A program with its own arguments is not a shell command.
-        *kind == action && (*key != "shell" || document.pointer("/action/shell").is_some())
-    });
-    let trigger = TRIGGERS.iter().find(|(kind, _)| *kind == trigger);
-    let fields = [
-        ("name", text("/name")),
-        ("action", action.map_or(OTHER, |(word, ..)| word).to_owned()),
-        ("work", action.map_or_else(String::new, |(.., key)| text(&format!("/action/{key}")))),
-        ("trigger", trigger.map_or(OTHER, |(kind, _)| kind).to_owned()),
-        ("when", trigger.map_or_else(String::new, |(_, key)| text(&format!("/trigger/{key}")))),
-        ("timezone", or("/trigger/timezone", "UTC")),
-        ("overlap", or("/overlap", "skip")),
-        ("attempts", or("/retry/max_attempts", "1")),
-        ("timeout", or("/timeout", "5m")),
-        ("deadline", text("/deadline")),
-    ];
-    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-/// Returns the object in a field, replacing any other value there.
-fn part<'d>(document: &'d mut Value, name: &str) -> Option<&'d mut Map<String, Value>> {
-    let part = document.as_object_mut()?.entry(name).or_insert_with(|| json!({}));
-    if !part.is_object() {
-        *part = json!({});
-    }
-    part.as_object_mut()
-}
-
-/// Changes an object's type if it differs, dropping the old type's fields. Returns whether it changed.
-fn retype(part: &mut Map<String, Value>, kind: &str) -> bool {
-    let is_other = part.get("type").and_then(Value::as_str) != Some(kind);
-    if is_other {
-        part.clear();
-        part.insert("type".into(), kind.into());
-    }
-    is_other
-}
-
-fn put(document: &mut Value, changed: &Fields) {
-    let mut fields = fields_of(document);
-    fields.extend(changed.clone());
-    let has = |names: &[&str]| names.iter().any(|name| changed.contains_key(*name));
-    for name in ["name", "overlap", "timeout"].into_iter().filter(|name| has(&[name])) {
-        document[name] = fields[name].clone().into();
-    }
-    if has(&["deadline"]) {
-        document["deadline"] = Some(fields["deadline"].clone()).filter(|text| !text.is_empty()).into();
-    }
-    if has(&["attempts"])
-        && let Some(retry) = part(document, "retry")
-    {
-        let attempts = &fields["attempts"];
-        let count = attempts.parse::<u32>().map_or_else(|_| attempts.clone().into(), Value::from);
-        retry.insert("max_attempts".into(), count);
-    }
-    if has(&["action", "work"])
-        && let Some((_, kind, key)) = ACTIONS.iter().find(|(word, ..)| *word == fields["action"])
-        && let Some(action) = part(document, "action")
-    {
-        if retype(action, kind) && *kind == "http" {
-            action.insert("method".into(), "GET".into());
+        self.typed = posted.clone();
+        self.understood = self.read_phrase(&mut posted);
+        let retry = json!({ "max_attempts": 1 });
+        let scope = Scope { base: &self.base, prefix: "", typed: &posted, context: &self.context };
+        self.errors = scope.apply(TASK, &mut self.document, &retry);
+        // The error of the cron parser would not help with a phrase.
+        let expression = self.document["trigger"]["expression"].as_str().unwrap_or_default();
+        if expression.chars().take_while(|letter| letter.is_alphabetic()).any(char::is_lowercase)
+            && self.base["trigger"]["expression"] != expression
+        {
+            let detail = "not understood; write a cron expression, `weekdays at 2:30` or `in 30m`".into();
+            self.errors.push(ValidationError { pointer: "/trigger/expression".into(), detail });
         }
-        if *kind == "process" {
-            action.retain(|name, _| name != "program" && name != "args");
+        // The form's default is one attempt, but that of a `retry` object is five.
+        if self.document["retry"].is_object()
+            && self.document["retry"]["max_attempts"].is_null()
+            && !self.base["retry"]["max_attempts"].is_null()
+        {
+            set(&mut self.document, "retry.max_attempts", 1.into());
         }
-        action.insert((*key).into(), fields["work"].clone().into());
-        document.as_object_mut().and_then(|task| task.remove("steps"));
+        let inherited = self.document.get("retry").cloned().unwrap_or(retry);
+        self.apply_step(&inherited);
+        self
     }
-    // A recurrence rule can have several lines, so only its zone has a field.
-    if has(&["timezone"]) && document["trigger"]["type"] == "rrule" {
-        document["trigger"]["timezone"] = fields["timezone"].clone().into();
-    }
-    if has(&["trigger", "when", "timezone"])
-        && let Some((kind, key)) = TRIGGERS.iter().find(|(kind, _)| *kind == fields["trigger"])
-        && let Some(trigger) = part(document, "trigger")
-    {
-        retype(trigger, kind);
-        if *kind == "cron" {
-            trigger.insert("timezone".into(), fields["timezone"].clone().into());
+
+    fn with_yaml(mut self, text: String) -> Self {
+        match yaml::read(&text) {
+            Ok(document @ Value::Object(_)) => self.document = document,
+            other => {
+                let (line, detail) = other
+                    .err()
+                    .unwrap_or((1, "a task is a mapping with `name`, `trigger` and `action`".into()));
+                self.syntax_error_line = Some(line);
+                self.errors.push(ValidationError { pointer: String::new(), detail });
+            }
         }
-        if !key.is_empty() {
-            trigger.insert((*key).into(), fields["when"].clone().into());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A document that the form covers only in part.
-    fn known() -> Value {
-        json!({
-            "name": "nightly",
-            "trigger": { "type": "cron", "expression": "0 2 * * *", "timezone": "Europe/Berlin", "dst": { "gap": "skip" } },
-            "action": { "type": "http", "method": "PUT", "url": "https://a.example/", "body": { "empty": "", "none": null } },
-            "labels": { "team": "qa" },
-            "retry": { "max_attempts": 3, "max_losses": 2, "max_delay": "1m" },
-        })
+        Self { yaml: Some(text), ..self }
     }
 
-    /// Submits the form of [`known`] with some fields edited, and optionally the document too.
-    fn send(changed: &[(&str, &str)], text: Option<&str>) -> Draft {
-        let page = Draft::of(known());
-        let mut posted = page.fields.clone();
-        posted.insert("before".into(), page.before());
-        posted.insert("definition".into(), text.map_or(page.text, str::to_owned));
-        posted.extend(changed.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        Draft::sent(posted)
-    }
-
-    #[test]
-    fn a_recurrence_rule_is_kept_and_its_zone_can_be_edited() {
-        let mut document = known();
-        document["trigger"] = json!({ "type": "rrule", "rule": "DTSTART:20270101\nRRULE:FREQ=DAILY" });
-        let page = Draft::of(document.clone());
-        let mut posted = page.fields.clone();
-        posted.extend([("before".into(), page.before()), ("definition".into(), page.text)]);
-        posted.insert("timezone".into(), "Asia/Tokyo".into());
-        document["trigger"]["timezone"] = "Asia/Tokyo".into();
-        assert_eq!(Draft::sent(posted).document, Ok(document));
-    }
-
-    #[test]
-    fn a_deadline_is_set_kept_and_removed() {
-        let set = send(&[("deadline", "09:00")], None);
-        let edit = |name: &str, value: &str| {
-            let mut posted = set.fields.clone();
-            posted.extend([("before".into(), set.before()), ("definition".into(), set.text.clone())]);
-            posted.insert(name.into(), value.into());
-            Draft::sent(posted).document.expect("valid")["deadline"].clone()
+    /// Replaces a schedule in words with the controls that it stands for, and describes the result.
+    fn read_phrase(&self, posted: &mut Fields) -> Option<String> {
+        let scope = self.scope();
+        let section = TASK.iter().find(|section| section.selector == "trigger")?;
+        let chosen = scope.kind(section);
+        let field = section.fields().find(|field| field.applies_to(chosen))?;
+        let text = scope.edit(section, field).filter(|_| ["cron", "interval", "once"].contains(&chosen))?;
+        let zone =
+            posted.get("timezone").filter(|_| chosen == "cron").and_then(|name| name.trim().parse().ok());
+        let zone = zone.unwrap_or(self.context.zone);
+        let (kind, value) = phrases::schedule(&text, self.context.now, zone)?;
+        let (_, _, name, _) = MAIN_CONTROLS.iter().find(|(_, known, ..)| *known == kind)?;
+        let meaning = match kind {
+            "cron" => format!("the cron expression `{value}`"),
+            "interval" => format!("an interval of `{value}`"),
+            _ => format!("once, at {value}"),
         };
-        assert_eq!(edit("name", "renamed"), "09:00");
-        assert_eq!(edit("deadline", ""), Value::Null);
+        posted.insert("trigger".into(), kind.into());
+        posted.insert("trigger.syntax".into(), "crontab".into());
+        posted.insert((*name).into(), value);
+        Some(format!("Understood `{text}` as {meaning}."))
     }
 
-    #[test]
-    fn fields_unknown_to_the_form_are_kept() {
-        assert_eq!(send(&[], None), Draft::of(known()));
-        let changed = [("when", "30 4 * * *"), ("work", "https://b.example/"), ("attempts", "5")];
-        let mut expected = known();
-        expected["trigger"]["expression"] = "30 4 * * *".into();
-        expected["action"]["url"] = "https://b.example/".into();
-        expected["retry"]["max_attempts"] = 5.into();
-        assert_eq!(send(&changed, None).document, Ok(expected));
+    /// Switches the view or the open step, unless that would lose input that could not be applied.
+    pub(super) fn navigate(self, button: &str) -> Self {
+        if !self.errors.is_empty() {
+            return self;
+        }
+        let renamed = self.step_name().to_owned();
+        let mut next = Self::of(self.document, self.context);
+        match button.split_once(':') {
+            Some(("add", _)) => next.add_step(),
+            Some(("open", name)) => next.open_step(name),
+            Some(("remove", _)) => next.move_step(&renamed, None),
+            Some(("view", "yaml")) => next.yaml = Some(yaml::write(&next.document)),
+            _ => {}
+        }
+        next.base = next.document.clone();
+        next
     }
 
-    #[test]
-    fn fields_and_document_are_changed_at_once() {
-        let text = known().to_string().replace("\"qa\"", "\"web\"").replace("nightly", "daily");
-        let draft = send(&[("timezone", "UTC")], Some(&text));
-        let document = draft.document.clone().expect("a document");
-        assert_eq!((&document["labels"]["team"], &document["name"]), (&json!("web"), &json!("daily")));
-        assert_eq!((draft.field("name"), &document["trigger"]["timezone"]), ("daily", &json!("UTC")));
-        let broken = send(&[("name", "weekly")], Some("{"));
-        assert!(broken.document.is_err() && broken.text == "{" && broken.field("name") == "weekly");
-        // No edit is lost once the document is fixed.
-        let mut posted = broken.fields.clone();
-        posted.insert("before".into(), broken.before());
-        posted.insert("definition".into(), known().to_string());
-        assert_eq!(Draft::sent(posted).document.expect("valid again")["name"], "weekly");
+    fn scope(&self) -> Scope<'_> {
+        Scope { base: &self.base, prefix: "", typed: &self.typed, context: &self.context }
+    }
+}
+
+/// The controls of the task, or of one step.
+struct Scope<'a> {
+    base: &'a Value,
+    /// The prefix of the controls' names.
+    prefix: &'static str,
+    typed: &'a Fields,
+    context: &'a Context,
+}
+
+impl Scope<'_> {
+    /// The chosen kind of action or trigger.
+    fn kind(&self, section: &Section) -> &str {
+        let typed = self.typed.get(&format!("{}{}", self.prefix, section.selector));
+        let typed = typed.filter(|typed| section.kinds.iter().any(|(kind, _)| kind == typed));
+        typed.map_or(kind_of(self.base, section.selector), String::as_str)
     }
 
-    #[test]
-    fn changing_the_type_resets_the_object_and_unsupported_types_are_kept() {
-        let document = send(&[("action", "shell"), ("work", "ls\r\ndate")], None).document.expect("one");
-        assert_eq!(document["action"], json!({ "type": "process", "shell": "ls\ndate" }));
-        let program = json!({ "type": "process", "program": "/usr/bin/true", "env": { "A": "" } });
-        let draft = Draft::of(json!({ "action": program, "trigger": { "type": "after", "tasks": [] } }));
-        assert_eq!((draft.field("action"), draft.field("trigger")), (OTHER, OTHER));
-        let mut document = draft.document.expect("one");
-        put(&mut document, &Fields::from([("work".into(), "x".into()), ("when".into(), "x".into())]));
-        assert_eq!(document["action"], program);
+    /// A field's value in the base, or the one that it starts with when its kind is chosen.
+    fn initial(&self, section: &Section, field: &Field) -> Value {
+        match field.path {
+            _ if field.applies_to(kind_of(self.base, section.selector)) => {
+                self.base.pointer(&field.pointer()).cloned().unwrap_or_default()
+            }
+            "trigger.timezone" => self.context.zone.name().into(),
+            "action.method" => "GET".into(),
+            "action.operation" => "noop".into(),
+            _ => Value::Null,
+        }
+    }
+
+    fn initial_text(&self, section: &Section, field: &Field) -> String {
+        let mut value = self.initial(section, field);
+        if field.path == "trigger.tasks" {
+            self.context.task_names.iter().for_each(|(id, name)| replace_item(&mut value, id, name));
+        }
+        field.control.normalize(&field.control.show(&value, self.context))
+    }
+
+    /// The text of a control, if the user changed it.
+    fn edit(&self, section: &Section, field: &Field) -> Option<String> {
+        let typed = field.control.normalize(self.typed.get(&field.name(self.prefix))?);
+        (typed != self.initial_text(section, field)).then_some(typed)
+    }
+
+    /// Applies the edits to a copy of the base. `retry` is the policy that holds while it has none of its own.
+    fn apply(&self, sections: &[Section], target: &mut Value, retry: &Value) -> Vec<ValidationError> {
+        let mut errors = Vec::new();
+        for section in sections {
+            let kind = self.kind(section);
+            if kind != kind_of(self.base, section.selector) {
+                self.change_kind(section, target);
+            }
+            for field in section.fields().filter(|field| field.applies_to(kind)) {
+                let Some(text) = self.edit(section, field) else { continue };
+                match field.control.read(&text, self.context) {
+                    Ok(mut value) => {
+                        if field.path == "trigger.tasks" {
+                            self.context
+                                .task_names
+                                .iter()
+                                .for_each(|(id, name)| replace_item(&mut value, name, id));
+                        }
+                        if field.path.starts_with("retry.") && target["retry"].is_null() && !value.is_null() {
+                            set(target, "retry", retry.clone());
+                        }
+                        set(target, field.path, value);
+                    }
+                    Err(detail) => errors.push(ValidationError { pointer: field.pointer(), detail }),
+                }
+            }
+        }
+        errors
+    }
+
+    /// Replaces the action or the trigger, and keeps the fields that both kinds have.
+    fn change_kind(&self, section: &Section, target: &mut Value) {
+        if section.selector == "action" {
+            ["action", "steps", "approval"].into_iter().for_each(|key| set(target, key, Value::Null));
+        }
+        let kind = self.kind(section);
+        match kind {
+            "workflow" => set(target, "steps", json!({})),
+            "approval" => set(target, "approval", json!({})),
+            "shell" => set(target, "action", json!({ "type": "process", "shell": "" })),
+            _ => set(target, section.selector, json!({ "type": kind })),
+        }
+        for field in section.fields().filter(|field| field.applies_to(kind)) {
+            let value = self.initial(section, field);
+            if !value.is_null() {
+                set(target, field.path, value);
+            }
+        }
+    }
+}
+
+fn kind_of<'a>(document: &'a Value, selector: &str) -> &'a str {
+    match (selector, document[selector]["type"].as_str().unwrap_or_default()) {
+        ("action", _) if document["steps"].is_object() => "workflow",
+        ("action", _) if document["approval"].is_object() => "approval",
+        ("action", "process") if document["action"]["program"].is_null() => "shell",
+        (_, kind) => kind,
+    }
+}
+
+fn replace_item(list: &mut Value, old: &str, new: &str) {
+    for item in list.as_array_mut().into_iter().flatten().filter(|item| item.as_str() == Some(old)) {
+        *item = new.into();
+    }
+}
+
+/// Sets the value at a dotted path. Null removes it, and with it the objects that are left without a setting.
+fn set(target: &mut Value, path: &str, value: Value) {
+    if !target.is_object() && !value.is_null() {
+        *target = json!({});
+    }
+    let Some(fields) = target.as_object_mut() else { return };
+    let (key, rest) = path.split_once('.').unwrap_or((path, ""));
+    let child = fields.entry(key).or_insert(Value::Null);
+    let mut is_emptied = false;
+    if rest.is_empty() {
+        *child = value;
+    } else {
+        // These two have a meaning even without fields.
+        let may_vanish = value.is_null() && !["hosts", "approval"].contains(&key);
+        set(child, rest, value);
+        let is_unset = |value: &Value| value.is_null() || *value == false || *value == json!([]);
+        is_emptied = may_vanish && child.as_object().is_some_and(|child| child.values().all(is_unset));
+    }
+    if is_emptied || child.is_null() {
+        fields.remove(key);
     }
 }

@@ -1,119 +1,120 @@
-//! The form for creating and editing a task, with a live preview of the schedule.
+//! The pages that create, duplicate, edit and delete a task. The form and the YAML view edit the same draft.
+
+mod original_text;
 
 use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chrono_tz::Tz;
 use escapement_audit::definition_json;
 use escapement_documents::tasks::{ValidatedTask, defaults, minimal_fields};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::task::action::Action;
-use escapement_domain::workflow::{Step, StepWork};
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::tasks::task::Task;
 use escapement_security::Permission;
 use escapement_service::{ServiceError, TaskView};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 
+use super::confirm::Confirmation;
+use super::differences::{Difference, differences};
 use super::formatting::DisplayTime;
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
-use super::task_fields::{Draft, Fields, OTHER};
+use super::task_fields::layout::Layout;
+use super::task_fields::{Context, Draft, Fields};
 use super::task_history::version;
 use crate::problem::Problem;
 
 /// Fires that are shown.
 const FIRES: usize = 5;
-/// The actions that the form offers: value and label.
-const ACTIONS: &[(&str, &str)] = &[
-    ("shell", "runs a command"),
-    ("http", "calls a URL"),
-    ("queue", "puts work in a queue"),
-    (OTHER, "as defined in the JSON"),
-];
-/// The triggers that the form offers.
-const TRIGGERS: &[(&str, &str)] = &[
-    ("cron", "cron schedule"),
-    ("interval", "fixed interval"),
-    ("once", "once"),
-    ("event", "on an event"),
-    ("manual", "manual"),
-    (OTHER, "as defined in the JSON"),
-];
-/// The overlap policies.
-const OVERLAPS: &[(&str, &str)] = &[
-    ("skip", "skip this one"),
-    ("queue_one", "queue at most one"),
-    ("queue_all", "queue all"),
-    ("allow", "run both"),
-    ("cancel_running", "cancel the running one"),
-];
-/// The form field for each JSON pointer. Errors at other pointers are shown above the fields.
-const FIELD_POINTERS: [(&str, &str); 8] = [
-    ("/name", "name"),
-    ("/action", "work"),
-    ("/trigger/timezone", "timezone"),
-    ("/trigger", "when"),
-    ("/overlap", "overlap"),
-    ("/retry/max_attempts", "attempts"),
-    ("/timeout", "timeout"),
-    ("/deadline", "deadline"),
-];
 /// The fields that determine the schedule. The others may still be missing.
 const SCHEDULE: [&str; 5] = ["trigger", "calendars", "start_at", "end_at", "max_runs"];
-/// Maximum visible lines of the document and of a command.
-const LINES_MAX: usize = 28;
-const COMMAND_LINES_MAX: usize = 12;
+/// The height of the YAML view in lines. A longer text scrolls and has no line numbers.
+const YAML_ROWS_MIN: usize = 16;
+const YAML_ROWS_MAX: usize = 3_000;
+/// The values of the parameter `view`, and the buttons that they stand for.
+const VIEWS: [(&str, &str); 2] = [("form", "view:form"), ("yaml", "view:yaml")];
 
 #[derive(Template)]
 #[template(path = "task_form.html", config = "src/dashboard/askama.toml")]
 struct FormPage {
     frame: Frame,
-    /// The task being edited: its id, its name and the version that the user loaded; `None` for a new task.
-    task: Option<(TaskId, String, String)>,
+    /// The task being edited; `None` for a new task.
+    task: Option<TaskId>,
+    hidden: Fields,
     draft: Draft,
-    errors: Vec<ValidationError>,
+    layout: Layout,
+    understood: Option<String>,
     preview: Result<FormPreview, String>,
+    warnings: Vec<String>,
+    /// The differences from the saved task, if the draft is valid.
+    changes: Option<Vec<Difference>>,
+    is_reviewed: bool,
 }
 
-/// The preview of a document.
+/// The preview of a schedule.
 struct FormPreview {
     sentence: String,
+    zone: String,
     /// Each fire: its day, its time, and how far ahead it is or a note about it.
     fires: Vec<(String, String, String)>,
-    warnings: Vec<String>,
-}
-
-type Choices = Vec<(&'static str, &'static str, bool)>;
-
-/// The form field that a validation error belongs to.
-fn field_of(error: &ValidationError) -> Option<&'static str> {
-    FIELD_POINTERS.iter().find(|(place, _)| error.pointer.starts_with(place)).map(|(_, field)| *field)
 }
 
 impl FormPage {
-    /// A field's error message; empty if it is valid.
-    fn error_of(&self, field: &str) -> &str {
-        let found = self.errors.iter().find(|error| field_of(error) == Some(field));
-        found.map_or("", |error| &error.detail)
+    /// On a narrow screen, the preview follows the trigger.
+    const SECTIONS_BEFORE_PREVIEW: usize = 3;
+
+    fn yaml_rows(&self) -> usize {
+        (self.draft.yaml.as_deref().unwrap_or_default().lines().count() + 2)
+            .clamp(YAML_ROWS_MIN, YAML_ROWS_MAX)
     }
 
-    /// The errors that belong to no form field.
-    fn other_errors(&self) -> Vec<&ValidationError> {
-        self.errors.iter().filter(|error| field_of(error).is_none()).collect()
+    /// Each line number of the YAML view, and whether the line has an error.
+    fn line_numbers(&self) -> Vec<(usize, bool)> {
+        let rows = Some(self.yaml_rows()).filter(|rows| *rows < YAML_ROWS_MAX).unwrap_or(0);
+        (1..=rows).map(|line| (line, self.layout.errors.iter().any(|error| error.line == line))).collect()
     }
+}
 
-    fn choices(&self, all: &[(&'static str, &'static str)], field: &str) -> Choices {
-        let chosen = self.draft.field(field);
-        let offered = all.iter().filter(|(value, _)| *value != OTHER || chosen == OTHER);
-        offered.map(|(value, label)| (*value, *label, *value == chosen)).collect()
-    }
+/// One request to the form.
+struct Editor<'a> {
+    visitor: &'a Visitor,
+    /// The task being edited; `None` for a new task.
+    task: Option<TaskView>,
+    /// The JSON of the task that is edited or duplicated.
+    original: String,
+    /// The values that every submission passes on: `version`, `loaded_state`, `from` and `times_in`.
+    hidden: Fields,
+}
 
-    fn lines(&self) -> usize {
-        (self.draft.text.lines().count() + 1).min(LINES_MAX)
-    }
+fn general_error(detail: &str) -> Vec<ValidationError> {
+    vec![ValidationError { pointer: String::new(), detail: detail.into() }]
+}
 
-    fn command_lines(&self) -> usize {
-        self.draft.field("work").lines().count().clamp(1, COMMAND_LINES_MAX)
+fn errors_of(error: ServiceError) -> Vec<ValidationError> {
+    match error {
+        ServiceError::Invalid { faults: errors } => errors,
+        other => general_error(Problem::from(other).detail()),
     }
+}
+
+fn json_of(task: TaskView) -> Result<String, ServiceError> {
+    serde_json::to_string(&Task::from(task))
+        .map_err(|error| ServiceError::Broken { detail: error.to_string() })
+}
+
+fn minimal(task: &Value) -> Value {
+    let mut document = Value::from(minimal_fields(task, &defaults()));
+    // Even a name that equals the placeholder among the defaults is required.
+    document["name"] = task["name"].clone();
+    document
+}
+
+/// Identifies the document whose changes the user has seen.
+fn digest(draft: &Draft) -> String {
+    URL_SAFE_NO_PAD.encode(Sha256::digest(draft.document.to_string()))
 }
 
 /// The task that the path names, if the visitor may change it.
@@ -123,212 +124,267 @@ async fn changeable(visitor: &Visitor) -> Result<TaskView, PageError> {
     Ok(task)
 }
 
-fn errors_of(error: ServiceError) -> Vec<ValidationError> {
-    match error {
-        ServiceError::Invalid { faults: errors } => errors,
-        other => {
-            vec![ValidationError { pointer: String::new(), detail: Problem::from(other).detail().to_owned() }]
+impl<'a> Editor<'a> {
+    fn new(visitor: &'a Visitor, task: Option<TaskView>, posted: &Fields) -> Result<Self, PageError> {
+        let names = ["version", "loaded_state", "from", "times_in"].into_iter();
+        let mut hidden: Fields =
+            names.filter_map(|name| Some((name.into(), posted.get(name)?.clone()))).collect();
+        // A change of zone in another tab must not shift the times of an open form.
+        hidden.entry("times_in".into()).or_insert_with(|| visitor.zone.name().into());
+        let original = match &task {
+            Some(task) => json_of(task.clone())?,
+            None => posted.get("definition").cloned().unwrap_or_default(),
+        };
+        Ok(Self { visitor, task, original, hidden })
+    }
+
+    fn id(&self) -> Option<TaskId> {
+        self.task.as_ref().map(|task| task.id)
+    }
+
+    fn original_document(&self) -> Value {
+        minimal(&serde_json::from_str(&self.original).unwrap_or_default())
+    }
+
+    fn context(&self) -> Context {
+        let service = &self.visitor.call.service;
+        let mut task_names = Fields::new();
+        let original = self.original_document();
+        for id in original["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            if let Ok(task) = id.parse()
+                && let Some(name) = service.workflow_service().task_name(self.visitor.caller.tenant(), task)
+                && !task_names.values().any(|known| *known == name)
+            {
+                task_names.insert(id.into(), name);
+            }
+        }
+        Context { now: service.now(), zone: self.hidden["times_in"].parse().unwrap_or(Tz::UTC), task_names }
+    }
+
+    /// Validates a document as the API does, for a new or an existing task.
+    async fn validate(&self, text: &str) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let node = json::parse(text.as_bytes()).map_err(|error| general_error(&error.to_string()))?;
+        let service = &self.visitor.call.service;
+        let caller = &self.visitor.caller;
+        match self.id() {
+            None => {
+                let names = service.task_service().names_in(caller, &[node]).await.map_err(errors_of)?;
+                service.task_service().check_new_among(caller, node, "", &names)
+            }
+            Some(task) => {
+                service.task_service().check_replacement(caller, task, node).await.map_err(errors_of)
+            }
         }
     }
-}
 
-/// Validates a document as the API does, for a new or an existing task.
-async fn check(
-    visitor: &Visitor,
-    task: Option<TaskId>,
-    text: &str,
-) -> Result<ValidatedTask, Vec<ValidationError>> {
-    let node = json::parse(text.as_bytes())
-        .map_err(|error| vec![ValidationError { pointer: String::new(), detail: error.to_string() }])?;
-    match task {
-        None => {
-            let names = visitor
-                .call
-                .service
-                .task_service()
-                .names_in(&visitor.caller, &[node])
-                .await
-                .map_err(errors_of)?;
-            visitor.call.service.task_service().check_new_among(&visitor.caller, node, "", &names)
+    async fn check(&self, draft: &Draft) -> Result<ValidatedTask, Vec<ValidationError>> {
+        if !draft.errors.is_empty() {
+            return Err(draft.errors.clone());
         }
-        Some(task) => visitor
-            .call
+        let mut checked = self.validate(&original_text::serialize(&draft.document, &self.original)).await?;
+        // Pausing and resuming do not change the version, so an untouched state could undo them.
+        if self.hidden.get("loaded_state").is_some_and(|state| draft.document["state"] == *state) {
+            checked.state = None;
+        }
+        Ok(checked)
+    }
+
+    /// Previews the schedule, even if the rest of the draft is incomplete.
+    async fn preview(&self, draft: &Draft) -> Result<FormPreview, Vec<ValidationError>> {
+        if !draft.errors.is_empty() {
+            return Err(draft.errors.clone());
+        }
+        let mut schedule = json!({ "name": "?", "action": { "type": "builtin", "operation": "noop" } });
+        for name in SCHEDULE {
+            schedule[name] = draft.document[name].clone();
+        }
+        let checked = self.validate(&schedule.to_string()).await?;
+        let Visitor { call, caller, zone, .. } = self.visitor;
+        let preview = call
             .service
             .task_service()
-            .check_replacement(&visitor.caller, task, node)
-            .await
-            .map_err(errors_of),
+            .preview(caller, &checked.definition, self.id(), FIRES)
+            .map_err(errors_of)?;
+        let own_zone =
+            definition_json(&checked.definition)["trigger"]["timezone"].as_str().map(str::to_owned);
+        let fires = preview.next.into_iter().map(|fire| {
+            let local = zone.local(fire.at).filter(|_| own_zone.is_none());
+            let (day, time) = DisplayTime::day_and_time(&local.map_or(fire.local, |at| at.to_rfc3339()));
+            (day, time, fire.note.unwrap_or_else(|| zone.relative(draft.context.now, fire.at).text))
+        });
+        Ok(FormPreview {
+            sentence: zone.localize(&preview.schedule),
+            fires: fires.collect(),
+            zone: own_zone.unwrap_or_else(|| zone.name().into()),
+        })
+    }
+
+    fn changes(&self, draft: &Draft, checked: &ValidatedTask) -> Option<Vec<Difference>> {
+        let mut changes = differences(self.visitor, &self.task.as_ref()?.definition, &checked.definition);
+        if checked.state.is_some() {
+            let before = self.hidden.get("loaded_state").cloned();
+            let after = draft.document["state"].as_str().map(str::to_owned);
+            changes.push(Difference { what: "State".into(), before, after });
+        }
+        Some(changes)
+    }
+
+    async fn show(self, draft: Draft, mut errors: Vec<ValidationError>) -> Page {
+        let visitor = self.visitor;
+        let checked = self.check(&draft).await.ok();
+        let mut warnings = checked.as_ref().map_or_else(Vec::new, |checked| {
+            visitor.call.service.secret_service().warnings(&visitor.caller, &checked.definition)
+        });
+        if self.hidden.contains_key("from") && draft.document.to_string().contains("***") {
+            warnings.push("Credentials that are shown as `***` were not copied. Enter them again.".into());
+        }
+        errors.iter_mut().for_each(|error| error.detail = visitor.zone.localize(&error.detail));
+        let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+        let first = |errors: Vec<ValidationError>| {
+            errors.first().map_or_else(String::new, |error| visitor.zone.localize(&error.detail))
+        };
+        let title = self.task.as_ref().map_or("New task", |task| &task.definition.name);
+        let page = FormPage {
+            frame: Frame::new("Tasks", title, visitor),
+            task: self.id(),
+            layout: Layout::of(&draft, errors),
+            understood: draft.understood.as_ref().map(|text| visitor.zone.localize(text)),
+            preview: self.preview(&draft).await.map_err(first),
+            warnings,
+            changes: checked.and_then(|checked| self.changes(&draft, &checked)),
+            is_reviewed: self.hidden.contains_key("reviewed"),
+            hidden: self.hidden,
+            draft,
+        };
+        Ok(visitor.render_with_status(status, &page))
+    }
+
+    /// Acts on the button that submitted the form.
+    async fn submit(mut self, initial: Draft, mut posted: Fields) -> Page {
+        let button = posted.remove("then").unwrap_or_default();
+        let reviewed = posted.remove("reviewed");
+        let draft = initial.submit(posted);
+        if button.contains(':') {
+            let errors = draft.errors.clone();
+            return self.show(draft.navigate(&button), errors).await;
+        }
+        // A new task is incomplete for most of the time that its form is previewed.
+        if button == "preview" && draft.yaml.is_none() && self.task.is_none() {
+            return self.show(draft, Vec::new()).await;
+        }
+        let checked = match self.check(&draft).await {
+            Ok(checked) if button != "preview" => checked,
+            other => return self.show(draft, other.err().unwrap_or_default()).await,
+        };
+        if self.task.is_some() && draft.yaml.is_some() && reviewed != Some(digest(&draft)) {
+            self.hidden.insert("reviewed".into(), digest(&draft));
+            return self.show(draft, Vec::new()).await;
+        }
+        let Visitor { call, caller, .. } = self.visitor;
+        // The version check prevents overwriting a concurrent edit.
+        let version = self.hidden.get("version").and_then(|version| version.parse().ok());
+        let saved = match self.id() {
+            Some(id) => call.service.task_service().update_task(caller, id, version, checked).await,
+            None => call.service.task_service().create_task(caller, checked).await,
+        };
+        match saved {
+            Err(error) => self.show(draft, errors_of(error)).await,
+            Ok(task) if button != "run" => Ok(see_other(&format!("/tasks/{}", task.id))),
+            Ok(task) if !task.definition.parameters.is_empty() => {
+                Ok(see_other(&format!("/tasks/{}/run", task.id)))
+            }
+            Ok(task) => {
+                let run = call.service.task_service().run_task(caller, task.id).await?;
+                Ok(see_other(&format!("/executions/{}", run.id)))
+            }
+        }
     }
 }
 
-/// Previews a draft: its schedule, even if the rest is invalid, and its warnings once it is complete.
-async fn preview(visitor: &Visitor, task: Option<TaskId>, draft: &Draft) -> Result<FormPreview, String> {
-    let document = draft.document.as_ref().map_err(|problem| format!("invalid JSON: {problem}"))?;
-    let mut schedule = json!({ "name": "?", "action": { "type": "builtin", "operation": "noop" } });
-    for name in SCHEDULE {
-        schedule[name] = document.get(name).cloned().unwrap_or_default();
-    }
-    let first = |errors: Vec<ValidationError>| {
-        errors.into_iter().next().map_or_else(String::new, |error| error.detail)
-    };
-    let checked = check(visitor, task, &schedule.to_string()).await.map_err(first)?;
-    let service = &visitor.call.service;
-    let caller = &visitor.caller;
-    let preview = service.task_service().preview(caller, &checked.definition, task, FIRES);
-    let preview = preview.map_err(|error| first(errors_of(error)))?;
-    let whole = check(visitor, task, &draft.text).await.ok();
-    let now = service.now();
-    let fires = preview.next.into_iter().map(|fire| {
-        let (day, time) = DisplayTime::day_and_time(&fire.local);
-        (day, time, fire.note.unwrap_or_else(|| visitor.zone.relative(now, fire.at).text))
-    });
-    Ok(FormPreview {
-        sentence: preview.schedule,
-        fires: fires.collect(),
-        warnings: whole
-            .map_or_else(Vec::new, |whole| service.secret_service().warnings(caller, &whole.definition)),
-    })
-}
-
-async fn page(
-    visitor: &Visitor,
-    task: Option<(TaskView, String)>,
-    draft: Draft,
-    errors: Vec<ValidationError>,
-) -> Page {
-    let task = task.map(|(task, version)| (task.id, task.definition.name, version));
-    let title = task.as_ref().map_or("New task", |(_, name, _)| name);
-    let page = FormPage {
-        frame: Frame::new("Tasks", title, visitor),
-        preview: preview(visitor, task.as_ref().map(|(id, ..)| *id), &draft).await,
-        task,
-        draft,
-        errors,
-    };
-    let status = if page.errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
-    Ok(visitor.render_with_status(status, &page))
-}
-
+/// Shows an empty form, or a copy of the task `from`.
 pub(super) async fn new(visitor: Visitor) -> Page {
     visitor.caller.may(Permission::CreateTasks)?;
-    page(&visitor, None, Draft::fresh(), Vec::new()).await
+    let mut parameters = visitor.call.parameters()?;
+    let source = parameters.id::<TaskId>("from");
+    let view = parameters.choice("view", &VIEWS).unwrap_or_default();
+    parameters.finish()?;
+    let mut editor = Editor::new(&visitor, None, &Fields::new())?;
+    let draft = match source {
+        None => Draft::fresh(editor.context()),
+        Some(id) => {
+            let source = visitor.call.service.task_service().task(&visitor.caller, id).await?;
+            let name = format!("{}-copy", source.definition.name);
+            editor.original = json_of(source)?;
+            editor.hidden.insert("from".into(), id.to_string());
+            let mut document = editor.original_document();
+            document["name"] = name.into();
+            Draft::of(document, editor.context())
+        }
+    };
+    editor.show(draft.navigate(view), Vec::new()).await
 }
 
 pub(super) async fn create(visitor: Visitor, form: Form<Fields>) -> Page {
-    let posted = form.into_inner();
-    let then = posted.get("then").cloned().unwrap_or_default();
-    let draft = Draft::sent(posted);
-    if then == "preview" {
-        return page(&visitor, None, draft, Vec::new()).await;
+    let mut editor = Editor::new(&visitor, None, &form)?;
+    // A copy can still be created after its source was deleted.
+    if let Some(id) = form.get("from").and_then(|id| id.parse().ok())
+        && let Ok(source) = visitor.call.service.task_service().task(&visitor.caller, id).await
+    {
+        editor.original = json_of(source)?;
     }
-    let service = &visitor.call.service;
-    let created = match check(&visitor, None, &draft.text).await {
-        Ok(checked) => service.task_service().create_task(&visitor.caller, checked).await.map_err(errors_of),
-        Err(errors) => Err(errors),
-    };
-    match created {
-        Err(errors) => page(&visitor, None, draft, errors).await,
-        Ok(task) if then == "run" && !task.definition.parameters.is_empty() => {
-            Ok(see_other(&format!("/tasks/{}/run", task.id)))
-        }
-        Ok(task) if then == "run" => {
-            let run = service.task_service().run_task(&visitor.caller, task.id).await?;
-            Ok(see_other(&format!("/executions/{}", run.id)))
-        }
-        Ok(task) => Ok(see_other(&format!("/tasks/{}", task.id))),
-    }
+    let initial = Draft::fresh(editor.context());
+    editor.submit(initial, form.into_inner()).await
 }
 
 /// Shows the current definition, or an older version to restore.
 pub(super) async fn edit(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let requested = parameters.number("version", 1..=u64::from(u32::MAX));
+    let view = parameters.choice("view", &VIEWS).unwrap_or_default();
     parameters.finish()?;
     let task = changeable(&visitor).await?;
-    let document = match requested.and_then(|requested| u32::try_from(requested).ok()) {
-        Some(requested) => definition_json(&version(&visitor, requested).await?.definition),
-        None => serde_json::to_value(Task::from(task.clone()))
-            .map_err(|error| ServiceError::Broken { detail: error.to_string() })?,
-    };
-    let present = task.version.to_string();
-    let draft = Draft::of(Value::from(minimal_fields(&document, &defaults())));
-    page(&visitor, Some((task, present)), draft, Vec::new()).await
-}
-
-/// The user-supplied JSON payload of an action, as written.
-fn text_of(action: &mut Action) -> Option<&mut String> {
-    match action {
-        Action::Http(call) => call.body.as_mut(),
-        Action::Queue { payload, .. } => payload.as_mut(),
-        Action::Builtin { parameters, .. } => parameters.as_mut(),
-        Action::Process(_) | Action::Container(..) | Action::Workflow { .. } => None,
+    let hidden = Fields::from([("version".into(), task.version.to_string())]);
+    let mut editor = Editor::new(&visitor, Some(task), &hidden)?;
+    let mut document = editor.original_document();
+    let state = document["state"].as_str().unwrap_or("active").to_owned();
+    if let Some(requested) = requested.and_then(|requested| u32::try_from(requested).ok()) {
+        document = minimal(&definition_json(&version(&visitor, requested).await?.definition));
+        document["state"] = state.clone().into();
     }
-}
-
-/// Keeps the original text of JSON whose value is unchanged: the form preserves neither key order nor the
-/// digits of long numbers.
-fn keep_text(action: &mut Action, mut present: Action) {
-    if let Action::Workflow { steps, .. } = action {
-        for step in steps {
-            let before =
-                present.steps().iter().find(|before| before.name == step.name).and_then(Step::action);
-            if let (StepWork::Action(action), Some(before)) = (&mut step.work, before) {
-                keep_text(action, before.clone());
-            }
-        }
-    }
-    let value = |text: &str| serde_json::from_str::<Value>(text).ok();
-    if let (Some(text), Some(before)) = (text_of(action), text_of(&mut present))
-        && value(text) == value(before)
-    {
-        text.clone_from(before);
-    }
+    editor.hidden.insert("loaded_state".into(), state);
+    let draft = Draft::of(document, editor.context()).navigate(view);
+    editor.show(draft, Vec::new()).await
 }
 
 pub(super) async fn save(visitor: Visitor, form: Form<Fields>) -> Page {
-    let task = changeable(&visitor).await?;
-    let posted = form.into_inner();
-    let then = posted.get("then").cloned().unwrap_or_default();
-    // The version check prevents overwriting a concurrent edit.
-    let version = posted.get("version").cloned().unwrap_or_default();
-    let draft = Draft::sent(posted);
-    if then == "preview" {
-        return page(&visitor, Some((task, version)), draft, Vec::new()).await;
-    }
-    let service = &visitor.call.service;
-    let caller = &visitor.caller;
-    let saved = match check(&visitor, Some(task.id), &draft.text).await {
-        Ok(mut checked) => {
-            keep_text(&mut checked.definition.action, task.definition.action.clone());
-            service
-                .task_service()
-                .update_task(caller, task.id, version.parse().ok(), checked)
-                .await
-                .map_err(errors_of)
-        }
-        Err(errors) => Err(errors),
-    };
-    match saved {
-        Ok(task) => Ok(see_other(&format!("/tasks/{}", task.id))),
-        Err(errors) => page(&visitor, Some((task, version)), draft, errors).await,
-    }
+    let editor = Editor::new(&visitor, Some(changeable(&visitor).await?), &form)?;
+    let initial = Draft::of(editor.original_document(), editor.context());
+    editor.submit(initial, form.into_inner()).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+pub(super) async fn confirm_deletion(visitor: Visitor) -> Page {
+    let task = changeable(&visitor).await?;
+    Ok(visitor.show(&Confirmation {
+        frame: Frame::new("Tasks", format!("Delete {}?", task.definition.name), &visitor),
+        consequence:
+            "The task never runs again, and its open executions are cancelled. This cannot be undone.".into(),
+        items: Vec::new(),
+        button: "Delete task",
+        action: format!("/tasks/{}/delete", task.id),
+        fields: vec![("version", task.version.to_string())],
+        back: format!("/tasks/{}", task.id),
+    }))
+}
 
-    #[test]
-    fn json_that_was_not_changed_keeps_its_text() {
-        let queue = |text: &str| Action::Queue { queue: "q".into(), payload: Some(text.into()) };
-        let before = queue(r#"{"z":1.50,"a":12345678901234567890123}"#);
-        for (sent, expected) in [
-            (r#"{"a":1.2345678901234568e22,"z":1.5}"#, before.clone()),
-            (r#"{"a":1,"z":1.5}"#, queue(r#"{"a":1,"z":1.5}"#)),
-        ] {
-            let mut action = queue(sent);
-            keep_text(&mut action, before.clone());
-            assert_eq!(action, expected);
-        }
-    }
+pub(super) async fn delete(visitor: Visitor, form: Form<Fields>) -> Page {
+    let Some(version) = form.get("version").and_then(|version| version.parse().ok()) else {
+        return confirm_deletion(visitor).await;
+    };
+    visitor
+        .call
+        .service
+        .task_service()
+        .delete_task(&visitor.caller, visitor.call.task()?, Some(version))
+        .await?;
+    Ok(see_other("/tasks"))
 }

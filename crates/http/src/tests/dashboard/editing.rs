@@ -1,0 +1,86 @@
+//! The pages of the task form.
+
+use actix_web::http::Method;
+use escapement_security::Role;
+use serde_json::json;
+
+use super::{get_page, submit};
+use crate::tests::{Api, ApiRequest, interval, manual, text, with};
+
+/// The value of a hidden field.
+fn hidden(page: &str, name: &str) -> String {
+    let (_, rest) = page.split_once(&format!("name=\"{name}\" value=\"")).expect(name);
+    rest.split('"').next().expect("a value").replace("&#34;", "\"")
+}
+
+#[actix_web::test]
+async fn a_new_schedule_is_in_the_zone_of_the_viewer_and_may_be_written_in_words() {
+    let api = Api::start();
+    let cookie = format!("escapement={}; zone=Europe/Berlin", api.token("ada", "acme", &[Role::Admin]));
+    let page = api.send(ApiRequest::of(Method::GET, "/tasks/new").header("Cookie", &cookie)).await.text;
+    assert!(page.contains("02:00 every day, Berlin time") && page.len() < 100_000, "{page}");
+    for (words, meaning) in [
+        ("weekdays at 2:30", "<code>30 2 * * 1-5</code>"),
+        ("in 30m", "as once, at"),
+        ("every other day", "not understood"),
+    ] {
+        let page =
+            submit(&api, "/tasks/new", Role::Admin, &[("when", words), ("then", "preview")]).await.text;
+        assert!(page.contains(meaning) && page.contains(&format!("value=\"{words}\"")), "{page}");
+    }
+}
+
+#[actix_web::test]
+async fn yaml_has_errors_at_their_lines_and_is_saved_only_as_reviewed() {
+    let api = Api::start();
+    let id = text(&api.create(manual("a")).await, "id");
+    let send = async |timeout: &str, reviewed: &str| {
+        let yaml = format!(
+            "name: a\ntrigger: {{type: manual}}\ntimeout: {timeout}\naction: {{type: queue, queue: q}}"
+        );
+        submit(&api, &format!("/tasks/{id}/edit"), Role::Admin, &[("yaml", &yaml), ("reviewed", reviewed)])
+            .await
+    };
+    for invalid in ["soon", "a: b"] {
+        let page = send(invalid, "").await;
+        assert!(page.status == 422 && page.text.contains("<mark>3</mark>"), "{}", page.text);
+    }
+    let review = send("7m", "").await.text;
+    assert!(review.contains("<del>5m</del> to <ins>7m</ins>"), "{review}");
+    assert_eq!(send("8m", &hidden(&review, "reviewed")).await.status, 200);
+    assert_eq!(send("7m", &hidden(&review, "reviewed")).await.status, 303);
+    assert_eq!(api.get(&format!("/api/scheduled-tasks/{id}")).await.expect(200)["timeout"], "7m");
+}
+
+#[actix_web::test]
+async fn saving_does_not_pause_a_task_that_was_resumed_meanwhile() {
+    let api = Api::start();
+    let id = text(&api.create(with(interval("a", "1h"), json!({ "state": "paused" }))).await, "id");
+    let path = format!("/tasks/{id}/edit");
+    let page = get_page(&api, &path, Role::Admin).await.text;
+    assert_eq!(submit(&api, &path, Role::Admin, &[("state", "active")]).await.status, 303);
+    let fields =
+        [("definition", &*hidden(&page, "definition")), ("loaded_state", &*hidden(&page, "loaded_state"))];
+    assert_eq!(submit(&api, &path, Role::Admin, &fields).await.status, 303);
+    assert_eq!(api.get(&format!("/api/scheduled-tasks/{id}")).await.expect(200)["state"], "active");
+}
+
+#[actix_web::test]
+async fn a_task_is_duplicated_and_deleted_after_confirmation() {
+    let api = Api::start();
+    let id = text(&api.create(with(manual("a"), json!({ "priority": 8 }))).await, "id");
+    let form = get_page(&api, &format!("/tasks/new?from={id}"), Role::Admin).await.text;
+    let created =
+        submit(&api, "/tasks/new", Role::Admin, &[("definition", &hidden(&form, "definition"))]).await;
+    let page = created.header("location").expect("the copy's page");
+    let resource = page.replace("/tasks", "/api/scheduled-tasks");
+    let delete = format!("{page}/delete");
+    let question = submit(&api, &delete, Role::Admin, &[]).await.text;
+    let copy = api.get(&resource).await.expect(200);
+    assert_eq!((&copy["name"], &copy["priority"]), (&json!("a-copy"), &json!(8)));
+    assert_eq!(
+        submit(&api, &delete, Role::Admin, &[("version", &hidden(&question, "version"))]).await.status,
+        303
+    );
+    assert_eq!(api.get(&resource).await.status, 404);
+}
