@@ -84,7 +84,7 @@ pub(super) async fn show(report: Report) -> Page {
     // Below format 17, only failures have links.
     let kind = service.notification_service().linked_incident(&link).map_or(Kind::Failure, |open| open.kind);
     let incident = found.map(|found| {
-        let name = found.name.unwrap_or_else(|| found.task.to_string());
+        let name = found.name.unwrap_or_else(|| "A deleted task".into());
         let (headline, history) = describe(&name, kind, found.problem.failures);
         LinkedIncident {
             headline,

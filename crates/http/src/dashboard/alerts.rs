@@ -11,6 +11,9 @@ use escapement_service::{AlertView, Caller, Consistency};
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor};
+use super::settings::Setting as _;
+use super::settings::alert_rules::AlertRules;
+use super::settings::listing::{Pager, ROWS_MAX};
 
 const CSV_HEAD: &str = "alert,figure,limit,raised_since,reason,task_id,execution_id";
 
@@ -19,11 +22,14 @@ const CSV_HEAD: &str = "alert,figure,limit,raised_since,reason,task_id,execution
 struct AlertsPage {
     frame: Frame,
     headline: String,
+    notice: Option<String>,
+    pager: Pager,
     may_manage: bool,
     rules: Vec<RuleRow>,
 }
 
 struct RuleRow {
+    path: String,
     name: String,
     /// The rule's metric and threshold.
     about: String,
@@ -43,6 +49,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
     let rule_row = |view: AlertView| RuleRow {
         name: view.name.to_string(),
+        path: AlertRules::KIND.path(&view.name),
         about: about(&view.rule),
         raised: raised_by(&view, &visitor),
     };
@@ -57,6 +64,8 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let page = AlertsPage {
         frame: Frame::new("Alerts", "Alerts", &visitor),
         headline,
+        notice: AlertRules::KIND.notice(&visitor),
+        pager: Pager::cut(&visitor, &mut rules, ROWS_MAX),
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         rules,
     };
@@ -74,9 +83,11 @@ fn raised_by(view: &AlertView, visitor: &Visitor) -> Vec<ActiveAlert> {
     let now = visitor.call.service.now();
     let raise = |(since, finding, task): &(Timestamp, AlertFinding, Option<String>)| ActiveAlert {
         rule: view.name.to_string(),
-        reason: finding.reason.to_string(),
+        reason: visitor.zone.localize(&finding.reason),
         since: visitor.zone.relative(now, *since),
-        run: finding.about.map(|(id, run)| (run.to_string(), task.clone().unwrap_or_else(|| id.to_string()))),
+        run: finding
+            .about
+            .map(|(_, run)| (run.to_string(), task.clone().unwrap_or_else(|| "a deleted task".into()))),
     };
     view.raised.iter().map(raise).collect()
 }
@@ -100,7 +111,7 @@ pub(super) async fn csv(visitor: Visitor) -> Page {
     Ok(table("alerts", CSV_HEAD, &rows))
 }
 
-fn metric_label(metric: AlertMetric) -> &'static str {
+pub(super) fn metric_label(metric: AlertMetric) -> &'static str {
     match metric {
         AlertMetric::FailureRate => "Failure rate",
         AlertMetric::Lateness => "Start lateness",

@@ -7,17 +7,23 @@ use escapement_service::hooks::HookView;
 
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor};
+use super::settings::Setting as _;
+use super::settings::hooks::Hooks;
+use super::settings::listing::{Pager, ROWS_MAX};
 
 #[derive(Template)]
 #[template(path = "hooks.html", config = "src/dashboard/askama.toml")]
 struct HooksPage {
     frame: Frame,
     headline: String,
+    notice: Option<String>,
+    pager: Pager,
     may_manage: bool,
     hooks: Vec<HookRow>,
 }
 
 struct HookRow {
+    path: String,
     name: String,
     verify: &'static str,
     event: String,
@@ -32,6 +38,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let now = visitor.call.service.now();
     let row = |view: HookView| HookRow {
         name: view.name.to_string(),
+        path: Hooks::KIND.path(&view.name),
         verify: view.stored.hook.verify.word(),
         types: view.stored.hook.types.join(", "),
         event: view.stored.hook.event,
@@ -39,11 +46,13 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         deliveries: view.stored.deliveries,
         last_delivery: view.stored.last_delivery_at.map(|at| visitor.zone.relative(now, at)),
     };
-    let hooks: Vec<HookRow> = found.into_iter().map(row).collect();
+    let mut hooks: Vec<HookRow> = found.into_iter().map(row).collect();
     let page = HooksPage {
         frame: Frame::new("Hooks", "Hooks", &visitor),
         headline: if hooks.is_empty() { "No hooks".into() } else { counted(hooks.len(), "hook", "hooks") },
         may_manage: visitor.caller.may(Permission::ManageHooks).is_ok(),
+        notice: Hooks::KIND.notice(&visitor),
+        pager: Pager::cut(&visitor, &mut hooks, ROWS_MAX),
         hooks,
     };
     Ok(visitor.show(&page))

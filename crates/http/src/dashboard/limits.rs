@@ -3,11 +3,15 @@
 use askama::Template;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
+use escapement_security::Permission;
 use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, WorkerView};
 
 use super::csv::{Rows, optional_cell, table};
 use super::formatting::counted;
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::settings::Setting as _;
+use super::settings::gates::{self, Limits, Pools};
+use super::settings::listing::{Pager, ROWS_MAX};
 
 const CSV_HEAD: &str = "what,name,state,in_use,capacity,waiting,failures";
 
@@ -16,6 +20,9 @@ const CSV_HEAD: &str = "what,name,state,in_use,capacity,waiting,failures";
 struct LimitsPage {
     frame: Frame,
     headline: String,
+    notice: Option<String>,
+    pager: Pager,
+    may_manage: bool,
     may_operate: bool,
     gates: Vec<LimitRow>,
     queues: Vec<QueueView>,
@@ -24,6 +31,8 @@ struct LimitsPage {
 }
 
 struct LimitRow {
+    /// Where it is edited. A quota has no form.
+    path: Option<String>,
     name: String,
     held: String,
     /// Utilisation in percent.
@@ -53,7 +62,10 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let now = service.now();
     let mut gates: Vec<LimitRow> = Vec::new();
     for kind in [GateKind::Pools, GateKind::Limits] {
-        gates.extend(service.limit_service().gates(caller, kind).await?.iter().flat_map(LimitRow::of));
+        for view in service.limit_service().gates(caller, kind).await? {
+            let path = gates::path(&view.gate, caller.tenant());
+            gates.extend(LimitRow::of(&view).map(|row| LimitRow { path: Some(path.clone()), ..row }));
+        }
     }
     let own = service
         .limit_service()
@@ -101,10 +113,15 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         .filter(|(count, ..)| *count > 0)
         .map(|(count, one, several)| counted(*count, one, several))
         .collect();
+    // The limits that the headline counts belong on the first page.
+    gates.sort_by_key(|gate| !gate.is_full || gate.waiting == 0);
     let page = LimitsPage {
         frame: Frame::new("Limits", "Limits", &visitor),
         headline: if blockers.is_empty() { "Nothing is blocking work".into() } else { blockers.join(", ") },
-        may_operate: visitor.may_operate(""),
+        may_operate: caller.may(Permission::ManageQueues).is_ok(),
+        may_manage: caller.may(Permission::ManageLimits).is_ok(),
+        notice: Pools::KIND.notice(&visitor).or_else(|| Limits::KIND.notice(&visitor)),
+        pager: Pager::cut(&visitor, &mut gates, ROWS_MAX),
         gates,
         queues,
         breakers,
@@ -196,7 +213,7 @@ impl LimitRow {
         let share = held.saturating_mul(100).checked_div(capacity).unwrap_or(100).min(100);
         let is_full = held >= capacity;
         let held = format!("{held} of {capacity}");
-        Self { name, held, share: format!("{share}%"), is_full, waiting }
+        Self { path: None, name, held, share: format!("{share}%"), is_full, waiting }
     }
 }
 

@@ -12,14 +12,23 @@ use escapement_security::Permission;
 use escapement_service::notifications::{
     Channel, DeliveryWarning, DestinationView, IncidentView, Rule, UndeliveredView,
 };
-use escapement_service::{Caller, Consistency, NotificationView, ProblemView};
+use escapement_service::{Caller, Consistency, NotificationView, ProblemView, ServiceError};
 
+use super::confirm::Confirmation;
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
-use super::frame::{Frame, Page, PageError, Visitor, see_other};
+use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::settings::Setting as _;
+use super::settings::listing::Pager;
+use super::settings::notifications::Notifications;
+use crate::problem::Problem;
 
 /// How many of a notification's newest undelivered messages are listed.
 const UNDELIVERED_ROWS_MAX: usize = 20;
+/// How many of a notification's oldest incidents are listed.
+const INCIDENT_ROWS_MAX: usize = 10;
+/// The notifications on one page.
+const NOTIFICATIONS_MAX: usize = 8;
 const CSV_HEAD: &str = "notification,task_id,task,failures_in_a_row,since,looked_after_by";
 /// The value of the parameter `warning` with which the page shows [`DeliveryWarning::PasswordInClearText`]
 /// after a test.
@@ -30,12 +39,17 @@ const CLEAR_TEXT_WARNING: &str = "clear-text-password";
 struct NotificationsPage {
     frame: Frame,
     headline: String,
+    notice: Option<String>,
+    pager: Pager,
+    failed_test: Option<String>,
     may_manage: bool,
     warning: Option<DeliveryWarning>,
     notifications: Vec<NotificationRow>,
 }
 
 struct NotificationRow {
+    path: String,
+    lacks_mail_server: bool,
     name: String,
     channel: String,
     events: String,
@@ -44,6 +58,8 @@ struct NotificationRow {
     /// A delivery error that no destination shows.
     delayed: Option<(DisplayTime, String)>,
     incidents: Vec<IncidentRow>,
+    /// The number of incidents that are not listed.
+    more_incidents: usize,
     destinations: Vec<DestinationRow>,
     undelivered: Vec<UndeliveredRow>,
     /// The number of undelivered messages that are not listed.
@@ -96,16 +112,25 @@ impl RowBuilder<'_> {
         view: NotificationView,
     ) -> Result<NotificationRow, PageError> {
         let name = &*view.name;
+        let service = self.visitor.call.service.notification_service();
         let mut undelivered = Vec::new();
         if view.destinations.iter().any(|destination| destination.undelivered > 0) {
-            undelivered = self.visitor.call.service.notification_service().undelivered(caller, name).await?;
+            undelivered = service.undelivered(caller, name).await?;
         }
         let older_undelivered = undelivered.len().saturating_sub(UNDELIVERED_ROWS_MAX);
         // Below format 17, a notification tracks only failing tasks.
         let incidents = if view.incidents.is_empty() {
-            view.problems.iter().map(|problem| self.failing_task(name, problem)).collect()
+            view.problems
+                .iter()
+                .take(INCIDENT_ROWS_MAX)
+                .map(|problem| self.failing_task(name, problem))
+                .collect()
         } else {
-            view.incidents.iter().map(|incident| self.incident(name, incident)).collect()
+            view.incidents
+                .iter()
+                .take(INCIDENT_ROWS_MAX)
+                .map(|incident| self.incident(name, incident))
+                .collect()
         };
         let delayed = view
             .delayed
@@ -113,10 +138,13 @@ impl RowBuilder<'_> {
             .filter(|delayed| view.destinations.iter().all(|one| one.failing.as_ref() != Some(*delayed)));
         Ok(NotificationRow {
             name: name.to_owned(),
+            path: Notifications::KIND.path(name),
+            lacks_mail_server: !service.routing_warnings(&view.ways).is_empty(),
+            more_incidents: open_incidents(&view).saturating_sub(INCIDENT_ROWS_MAX),
             channel: describe_channel(&view.ways.channel),
             events: describe_events(&view.rule),
             last: view.last.as_ref().map(|(at, delivery)| (describe_delivery(delivery), self.time(*at))),
-            is_failing: view.delayed.is_some() || view.destinations.iter().any(|one| one.failing.is_some()),
+            is_failing: is_failing(&view),
             delayed: delayed.map(|(since, error)| (self.time(*since), error.to_string())),
             incidents,
             destinations: view.destinations.iter().map(|one| self.destination(one)).collect(),
@@ -150,7 +178,7 @@ impl RowBuilder<'_> {
             subject: incident.subject.clone(),
             url,
             problem: describe_problem(incident.kind, incident.count),
-            reason: incident.reason.to_string(),
+            reason: self.visitor.zone.localize(&incident.reason),
             since: self.time(incident.since),
             state,
             acknowledge: (may_acknowledge && incident.acknowledged.is_none())
@@ -162,7 +190,7 @@ impl RowBuilder<'_> {
         let task = problem.task;
         let by = problem.acknowledged.as_ref().map(|(_, by)| by);
         IncidentRow {
-            subject: problem.name.clone().unwrap_or_else(|| task.to_string()),
+            subject: problem.name.clone().unwrap_or_else(|| "A deleted task".into()),
             url: Some(format!("/tasks/{task}")),
             problem: describe_problem(Kind::Failure, problem.problem.failures),
             reason: String::new(),
@@ -194,41 +222,66 @@ impl RowBuilder<'_> {
     }
 }
 
+fn is_failing(view: &NotificationView) -> bool {
+    view.delayed.is_some() || view.destinations.iter().any(|one| one.failing.is_some())
+}
+
+fn open_incidents(view: &NotificationView) -> usize {
+    if view.incidents.is_empty() { view.problems.len() } else { view.incidents.len() }
+}
+
 pub(super) async fn show(visitor: Visitor) -> Page {
+    Ok(visitor.show(&page(&visitor).await?))
+}
+
+async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
     let service = &visitor.call.service;
-    let found = service.notification_service().notifications(&visitor.caller).await?;
-    // The list was just read linearizably, so local reads are fresh enough.
-    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
-    let operable = operable(&visitor, &caller, &found).await;
-    let builder = RowBuilder { visitor: &visitor, now: service.now(), operable };
-    let mut notifications = Vec::new();
-    for view in found {
-        notifications.push(builder.notification(&caller, view).await?);
-    }
-    notifications.sort_by_key(|row| !row.is_failing);
-    let failing = notifications.iter().filter(|row| row.is_failing).count();
-    let open: usize = notifications.iter().map(|row| row.incidents.len()).sum();
-    let headline = match (notifications.len(), failing, open) {
+    let mut found = service.notification_service().notifications(&visitor.caller).await?;
+    found.sort_by_key(|view| !is_failing(view));
+    let failing = found.iter().filter(|view| is_failing(view)).count();
+    let open: usize = found.iter().map(open_incidents).sum();
+    let headline = match (found.len(), failing, open) {
         (0, ..) => "No notifications are configured".into(),
         (_, 0, 0) => "No open incidents".into(),
         (_, 0, _) => counted(open, "open incident", "open incidents"),
         _ => format!("{} a failing destination", counted(failing, "notification has", "notifications have")),
     };
     let warns = visitor.call.parameters()?.text("warning").is_some_and(|name| name == CLEAR_TEXT_WARNING);
-    let page = NotificationsPage {
-        frame: Frame::new("Notifications", "Notifications", &visitor),
+    let tested = visitor.call.parameters()?.text("tested");
+    let tested = tested.filter(|name| found.iter().any(|view| &*view.name == name.as_str()));
+    let notice =
+        tested.map(|name| format!("The test message was sent: every destination of {name} accepted it."));
+    let pager = Pager::cut(visitor, &mut found, NOTIFICATIONS_MAX);
+    // The list was just read linearizably, so local reads are fresh enough.
+    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+    let operable = operable(visitor, &caller, &found).await;
+    let builder = RowBuilder { visitor, now: service.now(), operable };
+    let mut notifications = Vec::new();
+    for view in found {
+        notifications.push(builder.notification(&caller, view).await?);
+    }
+    Ok(NotificationsPage {
+        frame: Frame::new("Notifications", "Notifications", visitor),
         headline,
+        notice: notice.or_else(|| Notifications::KIND.notice(visitor)),
+        pager,
+        failed_test: None,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         warning: warns.then_some(DeliveryWarning::PasswordInClearText),
         notifications,
-    };
-    Ok(visitor.show(&page))
+    })
 }
 
 /// The tasks with an incident that a visitor may operate.
 async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]) -> BTreeSet<TaskId> {
-    let failing = found.iter().flat_map(|view| &view.problems).map(|problem| problem.task);
-    let others = found.iter().flat_map(|view| &view.incidents).filter_map(|incident| incident.task);
+    let failing = found
+        .iter()
+        .flat_map(|view| view.problems.iter().take(INCIDENT_ROWS_MAX))
+        .map(|problem| problem.task);
+    let others = found
+        .iter()
+        .flat_map(|view| view.incidents.iter().take(INCIDENT_ROWS_MAX))
+        .filter_map(|incident| incident.task);
     let tasks: BTreeSet<TaskId> = failing.chain(others).collect();
     let mut operable = BTreeSet::new();
     for id in tasks {
@@ -319,20 +372,19 @@ fn describe_channel(channel: &Channel) -> String {
 
 pub(super) async fn test(visitor: Visitor) -> Page {
     let name = visitor.call.segment("name");
-    Ok(
-        match visitor
-            .call
-            .service
-            .notification_service()
-            .test_notification_with_warning(&visitor.caller, name)
-            .await?
-        {
-            Some(DeliveryWarning::PasswordInClearText) => {
-                see_other(&format!("/notifications?warning={CLEAR_TEXT_WARNING}"))
-            }
-            None => see_other("/notifications"),
-        },
-    )
+    let service = visitor.call.service.notification_service();
+    match service.test_notification_with_warning(&visitor.caller, name).await {
+        Ok(None) => Ok(see_other(&format!("/notifications?tested={name}"))),
+        Ok(Some(DeliveryWarning::PasswordInClearText)) => {
+            Ok(see_other(&format!("/notifications?warning={CLEAR_TEXT_WARNING}")))
+        }
+        Err(error @ ServiceError::NotTaken { .. }) if visitor.caller.may(Permission::Read).is_ok() => {
+            let failed_test = Some(format!("The test of `{name}` failed: {error}"));
+            let page = NotificationsPage { failed_test, ..page(&visitor).await? };
+            Ok(visitor.render_with_status(Problem::from(error).status, &page))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(super) async fn acknowledge(visitor: Visitor) -> Page {
@@ -362,6 +414,23 @@ async fn resend(visitor: &Visitor, message: Option<u64>) -> Page {
     let name = visitor.call.segment("name");
     visitor.call.service.notification_service().resend(&visitor.caller, name, message).await?;
     Ok(see_other("/notifications"))
+}
+
+pub(super) async fn confirm_discard(visitor: Visitor) -> Page {
+    let name = visitor.call.segment("name");
+    let (messages, path) = match visitor.call.segment("number") {
+        "" => ("all undelivered messages", "discard".to_owned()),
+        _ => ("this undelivered message", format!("{}/discard", visitor.call.undelivered_message()?)),
+    };
+    Ok(visitor.show(&Confirmation {
+        frame: Frame::new("Notifications", format!("Discard {messages} of {name}?"), &visitor),
+        consequence: "A discarded message cannot be resent.".into(),
+        items: Vec::new(),
+        button: "Discard",
+        action: format!("/notifications/{}/undelivered/{path}", encoded(name)),
+        fields: Vec::new(),
+        back: "/notifications".into(),
+    }))
 }
 
 pub(super) async fn discard_all(visitor: Visitor) -> Page {
