@@ -51,7 +51,7 @@ pub(crate) struct Route {
 /// Every resource, in the order of the table.
 pub(crate) static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| {
     let mut resources: Vec<Resource> = Vec::new();
-    for (pattern, route) in routes::OPERATIONS.iter().chain(dashboard::PAGES).flat_map(routes_of) {
+    for (pattern, route) in routes::OPERATIONS.iter().chain(dashboard::pages()).flat_map(routes_of) {
         match resources.iter_mut().find(|resource| resource.pattern == pattern) {
             Some(resource) => resource.routes.push(route),
             None => resources.push(Resource { pattern, routes: vec![route] }),

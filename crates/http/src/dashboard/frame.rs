@@ -18,6 +18,7 @@ use escapement_service::{Caller, ServiceError};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use super::navigation::Navigation;
 use super::zone::Zone;
 use crate::problem::Problem;
 use crate::request::Call;
@@ -26,25 +27,8 @@ use crate::request::Call;
 /// `connect-src`.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; form-action 'self'; base-uri 'none'; \
                       frame-ancestors 'none'; connect-src 'self'";
-/// The pages in the navigation bar.
-const SCREENS: [(&str, &str); 12] = [
-    ("Overview", "/"),
-    ("Timeline", "/timeline"),
-    ("Tasks", "/tasks"),
-    ("Approvals", "/approvals"),
-    ("Report", "/report"),
-    ("Hosts", "/hosts"),
-    ("Limits", "/limits"),
-    ("Alerts", "/alerts"),
-    ("Notifications", "/notifications"),
-    ("Hooks", "/hooks"),
-    (AUDIT, "/audit"),
-    ("Cluster", "/cluster"),
-];
 /// Minimum size in bytes for compression. Smaller bodies arrive sooner uncompressed.
 const COMPRESSION_BYTES_MIN: usize = 16 * 1024;
-/// The page that only administrators see.
-const AUDIT: &str = "Audit";
 
 pub(super) type Page = Result<HttpResponse, PageError>;
 
@@ -57,8 +41,7 @@ pub(super) struct Frame {
     pub(super) others: String,
     /// The origin of the proxy in front of the nodes, if any. A page from there has no use for `others`.
     pub(super) proxy: String,
-    screen: &'static str,
-    may_audit: bool,
+    pub(super) navigation: Navigation,
 }
 
 impl Frame {
@@ -78,22 +61,14 @@ impl Frame {
     ];
 
     pub(super) fn new(screen: &'static str, title: impl Into<String>, visitor: &Visitor) -> Self {
-        let may_audit = visitor.caller.may(Permission::Audit).is_ok();
         Self {
             title: title.into(),
             tenant: visitor.caller.tenant().to_owned(),
             zone: visitor.zone.name(),
             others: visitor.others.clone(),
             proxy: proxy(&visitor.call).unwrap_or_default(),
-            screen,
-            may_audit,
+            navigation: Navigation::new(screen, &visitor.caller),
         }
-    }
-
-    /// The navigation entries: name, path, and whether it is the current page.
-    pub(super) fn screens(&self) -> Vec<(&'static str, &'static str, bool)> {
-        let offered = SCREENS.iter().filter(|(name, _)| self.may_audit || *name != AUDIT);
-        offered.map(|(name, path)| (*name, *path, *name == self.screen)).collect()
     }
 }
 

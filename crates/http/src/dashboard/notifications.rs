@@ -18,6 +18,7 @@ use super::confirm::Confirmation;
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::incidents::describe_problem;
 use super::settings::Setting as _;
 use super::settings::listing::Pager;
 use super::settings::notifications::Notifications;
@@ -291,22 +292,6 @@ async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]
         }
     }
     operable
-}
-
-fn describe_problem(kind: Kind, count: u32) -> String {
-    let times = counted(count as usize, "time", "times");
-    match kind {
-        Kind::Failure => format!("Failed {times}"),
-        Kind::Missed => format!("Missed its schedule {times}"),
-        Kind::Late => format!("Started late {times}"),
-        Kind::Overdue => "Deadline missed or at risk".into(),
-        Kind::Alert => "Alert raised".into(),
-        Kind::Breaker => "Circuit breaker open".into(),
-        Kind::Queue => "Queue has no worker".into(),
-        Kind::Destination => "Destination failing".into(),
-        Kind::Agent(_) => "Agent offline".into(),
-        Kind::Unreachable(_) => "Attempt out of contact".into(),
-    }
 }
 
 /// Exports the failing tasks, by notification.

@@ -90,6 +90,19 @@ impl Zone {
         self.moment(at, self.format_local(at, "%a %-d %b, %H:%M:%S"))
     }
 
+    /// Rewrites the UTC timestamps in a message as local times.
+    pub(super) fn localize(self, message: &str) -> String {
+        let is_separator = |letter: char| letter.is_whitespace() || letter == '(';
+        let localize_word = |word: &str| {
+            let (stamp, rest) = word.split_at(word.find('Z').map_or(0, |end| end + 1));
+            match DateTime::parse_from_rfc3339(stamp) {
+                Ok(at) => self.format_local(Timestamp(at.timestamp_millis()), "%-d %b %Y, %H:%M:%S") + rest,
+                Err(_) => word.to_owned(),
+            }
+        };
+        message.split_inclusive(is_separator).map(localize_word).collect()
+    }
+
     /// Formats a schedule's local time, given in RFC 3339.
     pub(super) fn by_schedule(self, at: Timestamp, local: &str) -> DisplayTime {
         let shown = DateTime::parse_from_rfc3339(local);
@@ -202,5 +215,12 @@ mod tests {
         let days: Vec<String> =
             BERLIN.round(from, to, Span::hours(24)).map(|day| BERLIN.field(day)).collect();
         assert_eq!(days, ["28", "29", "30", "31"].map(|day| format!("2026-03-{day}T00:00:00")));
+    }
+
+    #[test]
+    fn timestamps_in_a_message_become_local_times() {
+        let message = "Zürich is paused (2026-01-05T23:30:00.250Z), unlike `2026-01-05T00:00:00Z`";
+        let expected = "Zürich is paused (6 Jan 2026, 00:30:00), unlike `2026-01-05T00:00:00Z`";
+        assert_eq!(Zone(Tz::Europe__Berlin).localize(message), expected);
     }
 }

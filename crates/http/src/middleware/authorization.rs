@@ -7,7 +7,7 @@
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::StatusCode;
-use actix_web::http::header::{AUTHORIZATION, Allow};
+use actix_web::http::header::{ACCEPT, AUTHORIZATION, Allow};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse};
@@ -60,9 +60,16 @@ pub(crate) async fn unknown_path(
     request: HttpRequest,
     shared: Data<Shared>,
 ) -> Result<HttpResponse, Problem> {
+    let headers = request.headers();
+    let wants_page =
+        headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/html"));
+    if wants_page && !headers.contains_key(AUTHORIZATION) && !request.path().contains("/api/") {
+        return Ok(
+            dashboard::refusal(Problem::not_found("There is no page at this address.")).error_response()
+        );
+    }
     // A browser has no bearer token to send. Its cookie is not checked, so that `/favicon.ico` counts against
     // no limit.
-    let headers = request.headers();
     if headers.contains_key(AUTHORIZATION) || dashboard::token_in(headers).is_none() {
         bearer(&request, &shared).await?;
     }

@@ -1,5 +1,11 @@
 //! The dashboard as a browser without scripts sees it.
 
+mod editing;
+mod executions;
+mod features;
+mod lists;
+mod settings;
+
 use actix_web::http::Method;
 use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Programs, Request};
@@ -21,6 +27,19 @@ async fn post_form(api: &Api, path: &str, origin: &str) -> Reply {
     let cookie = format!("escapement={}", api.token("ada", "acme", &[Role::Admin]));
     let ask = ApiRequest::of(Method::POST, path).header("Cookie", &cookie).header("Host", "node.example");
     api.send(ask.header("Origin", origin)).await
+}
+
+/// Submits a form with these fields as `ada`.
+async fn submit(api: &Api, path: &str, role: Role, fields: &[(&str, &str)]) -> Reply {
+    let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
+    let body: Vec<_> =
+        fields.iter().map(|(name, value)| format!("{}={}", encoded(name), encoded(value))).collect();
+    let request = ApiRequest::of(Method::POST, path)
+        .header("Cookie", &format!("escapement={}", api.token("ada", "acme", &[role])))
+        .header("Host", "node.example")
+        .header("Origin", "http://node.example")
+        .header("Content-Type", "application/x-www-form-urlencoded");
+    api.send(request.bytes(body.join("&").into_bytes())).await
 }
 
 #[actix_web::test]
@@ -243,7 +262,7 @@ async fn times_use_the_time_zone_in_the_cookie() {
     let cookies = format!("zone=Asia/Tokyo; escapement={}", api.token("vera", "acme", &[Role::Viewer]));
     let path = format!("/tasks/{id}");
     let page = api.send(ApiRequest::of(Method::GET, &path).header("Cookie", &cookies)).await.text;
-    assert!(page.contains(", 02:00:00</time>") && page.contains("11:00 Asia/Tokyo"), "both clocks: {page}");
+    assert!(page.contains(", 11:00:00</time>") && page.contains(">02:00 UTC<"), "both clocks: {page}");
 }
 
 #[actix_web::test]
@@ -255,9 +274,9 @@ async fn an_execution_shows_its_chain_with_downstream_tasks() {
     api.create(with(manual("<deploy>"), after)).await;
     let run = post_form(&api, &format!("/tasks/{build}/run"), "http://node.example").await;
     let page = get_page(&api, run.header("location").expect("the run's page"), Role::Viewer).await.text;
-    let expected_text = "aria-label=\"&#60;deploy&#62;: Upcoming waiting for 1 task, after build\"";
+    let expected_text = "<title>&#60;deploy&#62;: Upcoming waiting for 1 task, after build</title>";
     assert!(page.contains("<h2>Chain</h2>") && page.contains(expected_text), "{page}");
-    assert!(page.contains("aria-label=\"build: Running"), "{page}");
+    assert!(page.contains("<title>build: Running"), "{page}");
 }
 
 #[actix_web::test]
@@ -299,4 +318,34 @@ async fn a_large_body_is_compressed_if_the_client_accepts_gzip() {
     assert!(packed.text.len() < plain.text.len(), "{} of {}", packed.text.len(), plain.text.len());
     let short = get_page(&api, "/cluster", Role::Viewer).await;
     assert_eq!(short.header("content-encoding"), None);
+}
+
+#[actix_web::test]
+async fn a_browser_gets_a_page_for_an_unknown_address() {
+    let api = Api::start();
+    let cookie = format!("escapement={}", api.token("vera", "acme", &[Role::Viewer]));
+    let get =
+        |path| ApiRequest::of(Method::GET, path).header("Cookie", &cookie).header("Accept", "text/html,*/*");
+    let page = api.send(get("/taks")).await;
+    assert!(page.status == 404 && page.text.contains("Back to the overview"), "{}", page.text);
+    api.send(get("/api/taks")).await.problem(404, "not_found");
+}
+
+#[actix_web::test]
+async fn the_navigation_offers_exactly_the_pages_that_a_role_may_open() {
+    let api = Api::start();
+    for role in [Role::Viewer, Role::Admin] {
+        for (from, to) in [
+            ("/limits", "/settings/secrets"),
+            ("/limits", "/settings/api-keys"),
+            ("/limits", "/settings/agent-tokens"),
+            ("/limits", "/settings/calendars"),
+            ("/report", "/audit"),
+            ("/tasks", "/timers"),
+        ] {
+            let is_offered =
+                get_page(&api, from, role.clone()).await.text.contains(&format!("href=\"{to}\""));
+            assert_eq!(is_offered, get_page(&api, to, role.clone()).await.status == 200, "{role:?} {to}");
+        }
+    }
 }

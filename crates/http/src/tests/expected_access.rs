@@ -3,6 +3,12 @@
 //! Operations are named by `operationId`, pages by `METHOD:pattern`. A route that is missing here fails the
 //! matrix.
 
+mod editing;
+mod executions;
+mod features;
+mod lists;
+mod settings;
+
 /// The credential that a route reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
@@ -220,4 +226,18 @@ pub(super) fn permissions_of(role: &str) -> Vec<&'static str> {
         other => panic!("{other} is not a built-in role"),
     };
     below.into_iter().flat_map(permissions_of).chain(own.split(' ')).collect()
+}
+
+/// The rows of all routes.
+pub(super) fn expected() -> impl Iterator<Item = &'static (Reads, &'static str, Needs, &'static str)> {
+    [
+        EXPECTED,
+        editing::EXPECTED,
+        lists::EXPECTED,
+        executions::EXPECTED,
+        features::EXPECTED,
+        settings::EXPECTED,
+    ]
+    .into_iter()
+    .flatten()
 }

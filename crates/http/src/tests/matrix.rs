@@ -13,7 +13,7 @@ use actix_web::test::{TestRequest, call_service};
 use escapement_security::{Permission, Role};
 use serde_json::{Value, json};
 
-use super::expected_access::{EXPECTED, Needs, Reads, permissions_of};
+use super::expected_access::{Needs, Reads, expected, permissions_of};
 use super::{Api, App, manual, text, with};
 use crate::router::{RESOURCES, matched};
 
@@ -190,7 +190,7 @@ impl Matrix {
         {
             let pattern = resource.pattern.as_str();
             let name = route.operation_id.clone().unwrap_or_else(|| format!("{}:{pattern}", route.method));
-            let mut rows = EXPECTED.iter().filter(|(.., names)| names.split(' ').any(|other| other == name));
+            let mut rows = expected().filter(|(.., names)| names.split(' ').any(|other| other == name));
             let (Some(&(reads, permissions, needs, _)), None) = (rows.next(), rows.next()) else {
                 panic!("{name} needs exactly one row in expected_access.rs");
             };
@@ -334,7 +334,7 @@ async fn each_route_admits_exactly_the_expected_credentials_in_a_header_or_a_coo
     let matrix = Matrix::start().await;
     let holders = matrix.holders().await;
     let app = matrix.api.app().await;
-    for name in EXPECTED.iter().flat_map(|(.., names)| names.split(' ')) {
+    for name in expected().flat_map(|(.., names)| names.split(' ')) {
         let is_left_out = !cfg!(feature = "oidc") && name.starts_with("GET:/sign-in/");
         assert!(is_left_out || matrix.routes.iter().any(|route| route.name == name), "{name} is not routed");
     }

@@ -55,7 +55,7 @@ fn every_documented_field_and_choice_has_a_control() {
                 assert!(words.split(' ').any(|word| word == choice), "{path}: {choice}");
             }
             assert_eq!(
-                field.control == control::Control::Number,
+                field.path == path && field.control == control::Control::Number,
                 ["integer", "number"].contains(&shape),
                 "{path}"
             );

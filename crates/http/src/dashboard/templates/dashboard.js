@@ -15,7 +15,7 @@ const others = (isProxied ? "" : live?.dataset.nodes ?? "").split(" ").filter((n
 const zone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 if (zone && zone !== "UTC" && !/(^|; )zone=/.test(document.cookie)) {
   document.cookie = `zone=${zone}; path=${base || "/"}; samesite=strict; max-age=31536000${location.protocol === "https:" ? "; secure" : ""}`;
-  if (document.cookie.includes("zone=") && !form) location.reload();
+  if (document.cookie.includes("zone=")) location.reload();
 }
 
 let isAsking = false;
@@ -32,13 +32,17 @@ async function renew() {
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       const [old, fresh] = [document.getElementById("main"), page.getElementById("main")];
       // Whoever types, or reads a menu of it, is not disturbed.
-      if (answer.ok && fresh && !old.contains(document.activeElement)) {
+      if (answer.ok && fresh && !old.querySelector(":is(input, textarea, select):focus, :focus-visible, :active, [type=checkbox]:checked:not([data-keep] *, [checked])")) {
+        const opened = [...old.querySelectorAll("details[id][open]")].map(({ id }) => id);
         const places = [...old.querySelectorAll(".log")].map((log) => log.scrollTop + log.clientHeight >= log.scrollHeight - 4 ? Infinity : log.scrollTop);
         const offsets = [...old.querySelectorAll(".scroll")].map((graph) => graph.scrollLeft);
+        old.querySelectorAll("[id][data-keep]").forEach((kept) => page.getElementById(kept.id)?.replaceWith(kept));
         old.replaceChildren(...fresh.childNodes);
+        opened.forEach((id) => document.getElementById(id)?.setAttribute("open", ""));
         old.querySelectorAll(".scroll").forEach((graph, place) => { graph.scrollLeft = offsets[place] ?? 0; });
         old.querySelectorAll(".log").forEach((log, place) => { log.scrollTop = Math.min(places[place] ?? 0, log.scrollHeight); });
         document.title = page.title;
+        document.dispatchEvent(new Event("dashboard:renewed"));
       }
     } catch {
       // The stream says when the node is there again.
@@ -114,30 +118,6 @@ if (live && !isStill) {
   listen();
   document.addEventListener("visibilitychange", () => { if (!document.hidden) renew(); });
 }
-
-// Says what a task means while somebody fills its form in, and keeps the fields and the document alike.
-let edits = 0;
-form?.addEventListener("input", async () => {
-  const edit = ++edits;
-  await new Promise((done) => setTimeout(done, 250));
-  if (edit !== edits) return;
-  const wanted = new URLSearchParams(new FormData(form));
-  wanted.set("then", "preview");
-  try {
-    const answer = await fetch(form.getAttribute("action"), { method: "POST", body: wanted });
-    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html").getElementById("edit");
-    if (edit !== edits || !fresh) return;
-    document.getElementById("means").replaceChildren(...fresh.querySelector("#means").childNodes);
-    form.elements.before.value = fresh.elements.before.value;
-    const parts = fresh.querySelectorAll("fieldset");
-    form.querySelectorAll("fieldset").forEach((part, place) => {
-      // Whoever types is not disturbed.
-      if (!part.contains(document.activeElement)) part.replaceChildren(...parts[place].childNodes);
-    });
-  } catch {
-    // The button asks again.
-  }
-});
 
 // Any instant of a task's lane can be asked about.
 document.getElementById("main")?.addEventListener("click", (event) => {

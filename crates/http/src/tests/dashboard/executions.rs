@@ -1,6 +1,7 @@
 //! The pages of an execution and its log.
 
-use escapement_domain::command::{AttemptOutcome, Programs};
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::{AttemptOutcome, Programs, Request};
 use escapement_domain::identifier::ExecutionId;
 use escapement_security::Role;
 use serde_json::json;
@@ -117,6 +118,7 @@ async fn cancelling_asks_first_and_the_history_names_the_user() {
 #[actix_web::test]
 async fn a_run_names_its_approver() {
     let api = Api::start();
+    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
     let task = json!({ "name": "release", "trigger": { "type": "manual" }, "steps": { "gate": { "approval": {} } } });
     let run = start(&api, &text(&api.create(task).await, "id")).await;
     let gate = text(&api.get("/api/approvals").await.expect(200)["items"][0], "id");
