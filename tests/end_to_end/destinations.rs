@@ -62,11 +62,15 @@ fn page(api: &Api, path: &str) -> String {
     api.anonymous().send("GET", path, &[("Cookie", &cookie(api))], None).body
 }
 
-/// Presses the button of the notifications page that has this action.
+/// Presses the button of the notifications page that has this action. Discarding asks first.
 #[track_caller]
 fn press(api: &Api, action: &str) {
-    let shown = page(api, "/notifications");
-    assert!(shown.contains(&format!("formaction=\"{action}\"")), "{action}: {shown}");
+    let mut shown = page(api, "/notifications");
+    if action.ends_with("/discard") {
+        assert!(shown.contains(&format!("href=\"{action}\"")), "{action}: {shown}");
+        shown = page(api, action);
+    }
+    assert!(shown.contains(&format!("action=\"{action}\"")), "{action}: {shown}");
     let cookie = cookie(api);
     let headers = [("Cookie", &*cookie), ("Sec-Fetch-Site", "same-origin")];
     assert_eq!(api.anonymous().send("POST", action, &headers, None).status, 303);
