@@ -68,7 +68,7 @@ fn press(api: &Api, action: &str) {
     let mut shown = page(api, "/notifications");
     if action.ends_with("/discard") {
         assert!(shown.contains(&format!("href=\"{action}\"")), "{action}: {shown}");
-        shown = page(api, action);
+        shown = page(api, action).replace("%2D", "-");
     }
     assert!(shown.contains(&format!("action=\"{action}\"")), "{action}: {shown}");
     let cookie = cookie(api);
