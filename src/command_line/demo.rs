@@ -1,7 +1,7 @@
 //! `dev --demo`: fills a development node with the examples in `demo.yaml`, through the node's own API.
 //!
 //! Invariant: only missing items are created, and only tasks that were just created are started. An existing
-//! item is never changed, whoever created it.
+//! item is never changed, regardless of its owner.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
