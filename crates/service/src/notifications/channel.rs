@@ -40,15 +40,19 @@ impl Routing {
         self
     }
 
-    /// Restores masked values that a client sent back, from the stored channels.
-    pub fn restore(&mut self, mut before: Self) {
-        let stored: Vec<Channel> = before.channels().map(|channel| channel.clone()).collect();
+    /// Every channel after its delay. The first one has none.
+    fn delayed_channels(self) -> Vec<DelayedChannel> {
+        let steps = self.escalate.into_iter().map(|step| (Some(step.after), step.channel));
+        std::iter::once((None, self.channel)).chain(steps).collect()
+    }
+
+    /// Restores masked values that a client sent back, from the stored channels. A mask stays if it could stand
+    /// for several credentials.
+    pub fn restore(&mut self, before: Self) {
+        let stored = before.delayed_channels();
+        let sent = self.clone().delayed_channels();
         for (position, channel) in self.channels().enumerate() {
-            // Steps may have been removed or reordered, so prefer a stored channel whose masked form matches.
-            let reads_the_same = |stored: &&Channel| (*stored).clone().hidden() == *channel;
-            let same_position = stored.get(position);
-            let original = same_position.into_iter().chain(&stored).find(reads_the_same).or(same_position);
-            if let Some(original) = original {
+            if let Some((_, original)) = original_of(position, &sent, &stored) {
                 channel.restore(original.clone());
             }
         }
@@ -65,6 +69,38 @@ impl Routing {
     pub(crate) fn has_masked_url(&mut self) -> bool {
         self.channels().filter_map(Channel::url).any(|url| channel_url::is_masked(url))
     }
+}
+
+type DelayedChannel = (Option<Span>, Channel);
+
+/// The stored channel that a sent one stands for. Steps have no ids, and may have been added or removed.
+fn original_of<'a>(
+    position: usize,
+    sent: &[DelayedChannel],
+    stored: &'a [DelayedChannel],
+) -> Option<&'a DelayedChannel> {
+    let (delay, channel) = &sent[position];
+    let in_place = stored.get(position).filter(|_| position == 0 || sent.len() >= stored.len());
+    let mut alike: Vec<_> = stored.iter().filter(|(_, other)| other.clone().hidden() == *channel).collect();
+    let copies = |list: &[DelayedChannel]| list.iter().filter(|(_, other)| other == channel).count();
+    if alike.len() == copies(sent) {
+        // None of the channels that look the same is gone, so their order identifies them.
+        return Some(alike[copies(&sent[..position])]);
+    }
+    if alike.is_empty() {
+        // A visible part of the channel was edited.
+        if in_place.is_some() {
+            return in_place;
+        }
+        alike.extend(stored.iter().filter(|(after, other)| after == delay && other.sort() == channel.sort()));
+    }
+    if alike.iter().any(|(after, _)| after == delay) {
+        alike.retain(|(after, _)| after == delay);
+        if in_place.is_some_and(|one| alike.contains(&one)) {
+            return in_place;
+        }
+    }
+    alike.first().copied().filter(|(_, first)| alike.iter().all(|(_, other)| other == first))
 }
 
 /// The channel that delivers messages. Strings may reference secrets as `{{secrets.NAME}}`. Secret values are
@@ -244,6 +280,33 @@ mod tests {
         sent.escalate.remove(0);
         sent.restore(stored);
         assert_eq!(sent, with_steps(&["https://ann:two@h/second"]));
+    }
+
+    fn slack_steps(steps: &[(u64, &str)]) -> Routing {
+        let step = |(minutes, url): &(u64, &str)| Escalation {
+            after: Span::minutes(*minutes),
+            channel: Channel::Slack { url: (*url).into() },
+        };
+        Routing {
+            channel: Channel::Slack { url: "https://h/".into() },
+            escalate: steps.iter().map(step).collect(),
+        }
+    }
+
+    #[test]
+    fn steps_that_look_the_same_keep_their_own_urls_or_stay_masked() {
+        let (first, second) = ("https://h/1", "https://h/2");
+        for (second_delay, expected) in [
+            (15, vec![(15, second)]),
+            (15, vec![(5, first)]),
+            (15, vec![(15, first), (30, second)]),
+            (15, vec![(10, HIDDEN)]),
+            (5, vec![(5, HIDDEN)]),
+        ] {
+            let mut sent = slack_steps(&expected).hidden();
+            sent.restore(slack_steps(&[(5, first), (second_delay, second)]));
+            assert_eq!(sent, slack_steps(&expected));
+        }
     }
 
     #[test]

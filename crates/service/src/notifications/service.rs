@@ -174,7 +174,8 @@ impl NotificationService<'_> {
         }
         if json(&input.ways)?.contains(&format!("\"{HIDDEN}\"")) || input.ways.has_masked_url() {
             let detail = format!(
-                "`{HIDDEN}` keeps a stored credential only while the rest of the channel's address is unchanged: enter it again"
+                "`{HIDDEN}` keeps a stored credential only while the rest of the channel's address is unchanged, \
+                 and no similar escalation step could be meant: enter it again"
             );
             return Err(ServiceError::Invalid {
                 faults: vec![ValidationError { pointer: "/channel".into(), detail }],
