@@ -124,7 +124,10 @@ impl<'a> Section<'a> {
 
     /// The cells for the default and the description of a field.
     fn default_and_description(&self, field: &str, text: &str) -> (String, String) {
-        if self.schema["required"].as_array().is_some_and(|names| names.contains(&json!(field))) {
+        // The schema requires the fields of a breaker only because responses always have them.
+        if self.pointer != "/circuit_breaker"
+            && self.schema["required"].as_array().is_some_and(|names| names.contains(&json!(field)))
+        {
             return ("required".into(), text.into());
         }
         // A step needs one of the two.
