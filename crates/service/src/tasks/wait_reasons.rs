@@ -274,6 +274,6 @@ fn paused(task: &Task) -> String {
     let why = terms.reason.as_ref().map_or_else(String::new, |reason| format!(" ({reason})"));
     match terms.until {
         Some(until) => format!("paused until {until}{why}"),
-        None => format!("paused since {}{why}: resume it to let it fire", task.updated_at),
+        None => format!("paused{why}: resume it to let it fire"),
     }
 }
