@@ -11,10 +11,13 @@ use escapement_service::{AlertView, Caller, Consistency};
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes};
 use super::settings::Setting as _;
 use super::settings::alert_rules::AlertRules;
-use super::settings::listing::{Pager, ROWS_MAX};
 
+/// The alerts of a rule that the list of all rules shows.
+const ALERTS_PER_RULE_MAX: usize = 5;
+const ALERT_MARKUP_BYTES: usize = 350;
 const CSV_HEAD: &str = "alert,figure,limit,raised_since,reason,task_id,execution_id";
 
 #[derive(Template)]
@@ -24,6 +27,8 @@ struct AlertsPage {
     headline: String,
     notice: Option<String>,
     pager: Pager,
+    /// The address of the list that is paged: the rules, or the alerts of one.
+    list: String,
     may_manage: bool,
     rules: Vec<RuleRow>,
 }
@@ -34,6 +39,7 @@ struct RuleRow {
     /// The rule's metric and threshold.
     about: String,
     raised: Vec<ActiveAlert>,
+    more_raised: usize,
 }
 
 /// An active alert.
@@ -45,6 +51,14 @@ pub(super) struct ActiveAlert {
     pub(super) run: Option<(String, String)>,
 }
 
+impl ActiveAlert {
+    fn html_bytes(&self) -> usize {
+        ALERT_MARKUP_BYTES
+            + html_bytes(&self.reason)
+            + self.run.as_ref().map_or(0, |(_, task)| html_bytes(task))
+    }
+}
+
 pub(super) async fn show(visitor: Visitor) -> Page {
     let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
     let rule_row = |view: AlertView| RuleRow {
@@ -52,6 +66,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         path: AlertRules::KIND.path(&view.name),
         about: about(&view.rule),
         raised: raised_by(&view, &visitor),
+        more_raised: 0,
     };
     let mut rules: Vec<RuleRow> = found.into_iter().map(rule_row).collect();
     rules.sort_by_key(|rule| rule.raised.is_empty());
@@ -61,11 +76,35 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         (_, 0) => "All metrics are within their thresholds".into(),
         (all, raised) => format!("{raised} of {} raised", counted(all, "alert", "alerts")),
     };
+    let chosen = visitor.call.parameters()?.text("rule");
+    let (pager, list) = if let Some(place) = rules.iter().position(|rule| Some(&rule.name) == chosen.as_ref())
+    {
+        rules = vec![rules.swap_remove(place)];
+        let pager = Pager::cut_to_bytes(
+            &visitor,
+            "page",
+            &mut rules[0].raised,
+            LIST_BYTES_MAX,
+            ActiveAlert::html_bytes,
+        );
+        (pager, format!("/alerts?rule={}", rules[0].name))
+    } else {
+        for rule in &mut rules {
+            rule.more_raised = rule.raised.len().saturating_sub(ALERTS_PER_RULE_MAX);
+            rule.raised.truncate(ALERTS_PER_RULE_MAX);
+        }
+        let pager = Pager::cut_to_bytes(&visitor, "page", &mut rules, LIST_BYTES_MAX, |rule| {
+            let alerts: usize = rule.raised.iter().map(ActiveAlert::html_bytes).sum();
+            7 * rule.name.len() + html_bytes(&rule.about) + alerts
+        });
+        (pager, "/alerts".into())
+    };
     let page = AlertsPage {
         frame: Frame::new("Alerts", "Alerts", &visitor),
         headline,
         notice: AlertRules::KIND.notice(&visitor),
-        pager: Pager::cut(&visitor, &mut rules, ROWS_MAX),
+        pager,
+        list,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         rules,
     };
@@ -132,7 +171,7 @@ fn about(rule: &AlertRule) -> String {
     let queue = rule.queue.iter().map(|queue| format!("queue {queue}"));
     let parts: Vec<String> =
         rule.tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
-    let of = if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) };
+    let of = if parts.is_empty() { String::new() } else { format!(" ({})", excerpt(parts.join(", "))) };
     format!("{}{of}: {}", metric_label(rule.figure), limit(rule))
 }
 

@@ -12,9 +12,9 @@ use escapement_service::{Caller, Consistency, ServiceError};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::artifacts::paging::{ROWS_MAX, first_row};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
+use super::paging::{ROWS_MAX, first_row};
 use crate::problem::Problem;
 
 #[derive(Template)]

@@ -1,12 +1,10 @@
 //! The artifacts of an execution: their list, and downloads.
 
-pub(super) mod paging;
-
 use askama::Template;
 use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
 
-use self::paging::ROWS_MAX;
 use super::frame::{Frame, Page, Visitor, encoded};
+use super::paging::ROWS_MAX;
 use crate::api::executions::artifacts::respond_with_file;
 
 #[derive(Template)]

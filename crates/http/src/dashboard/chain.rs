@@ -12,9 +12,14 @@ use escapement_service::workflows::runs::{RunStatus, RunView, StepView};
 
 use super::formatting::{StatusIcon, counted, format_duration};
 use super::frame::{PageError, Visitor};
+use super::paging::{Pager, cut_text};
 
-/// Maximum number of tasks drawn.
-const DRAWN_MAX: usize = 100;
+/// Tasks of a chain that a page draws and lists.
+const TASKS_PER_PAGE: usize = 30;
+/// In a graph with more edges, each box gets an equal share of them.
+const WIRES_MAX: usize = 120;
+/// The HTML of a box's name, and of the names of those that it waits for.
+const NAMES_BYTES_MAX: usize = 120;
 /// The size of a task's box, and how far apart columns and rows are.
 const WIDTH: usize = 148;
 const HEIGHT: usize = 48;
@@ -23,14 +28,14 @@ const ROW: usize = 61;
 
 /// The layout of a chain, in pixels.
 pub(super) struct Chain {
-    pub(super) run: ExecutionId,
     pub(super) state: &'static str,
     pub(super) width: usize,
     pub(super) height: usize,
     pub(super) steps: Vec<ChainStep>,
     /// The edges between tasks, and whether the downstream task was reached.
     pub(super) wires: Vec<(String, bool)>,
-    pub(super) left_out: usize,
+    pub(super) hidden_wires: usize,
+    pub(super) pager: Pager,
 }
 
 /// A task of the chain.
@@ -58,8 +63,13 @@ impl ChainStep {
 }
 
 impl Chain {
-    /// Lays out the chain of an execution; `None` if it is not part of one.
-    pub(super) async fn of(visitor: &Visitor, row: &ExecutionRow) -> Result<Option<Self>, PageError> {
+    /// Lays out the chain of an execution; `None` if it is not part of one. The default page is the one
+    /// with the execution.
+    pub(super) async fn of(
+        visitor: &Visitor,
+        row: &ExecutionRow,
+        page: Option<usize>,
+    ) -> Result<Option<Self>, PageError> {
         if row.id.is_step() {
             return Ok(None);
         }
@@ -69,10 +79,15 @@ impl Chain {
             Err(ServiceError::NoSuchRun) => return Ok(None),
             run => run?,
         };
-        Ok((run.steps.len() > 1).then(|| Self::draw(&run, row.id, service.now())))
+        Ok((run.steps.len() > 1).then(|| Self::draw(&run, row.id, page, service.now())))
     }
 
-    fn draw(run: &RunView, here: ExecutionId, now: Timestamp) -> Self {
+    fn draw(run: &RunView, here: ExecutionId, page: Option<usize>, now: Timestamp) -> Self {
+        let is_here = |step: &StepView| step.row.as_ref().is_some_and(|row| row.id == here);
+        let pages = run.steps.len().div_ceil(TASKS_PER_PAGE);
+        let own_page = run.steps.iter().position(is_here).unwrap_or(0) / TASKS_PER_PAGE + 1;
+        let page = page.unwrap_or(own_page).min(pages);
+        let first = (page - 1) * TASKS_PER_PAGE;
         let name = |step: &StepView| step.name.clone().unwrap_or_else(|| "A deleted task".into());
         let positions: BTreeMap<TaskId, usize> = run.steps.iter().map(|step| step.task).zip(0..).collect();
         let node = |step: &StepView| {
@@ -89,24 +104,21 @@ impl Chain {
                 icon,
                 status_text,
                 after: after.join(" and "),
-                is_here: step.row.as_ref().is_some_and(|row| row.id == here),
+                is_here: is_here(step),
                 is_reached: step.row.is_some(),
                 x: 0,
                 y: 0,
             };
-            (node, before)
+            (node, before.iter().filter_map(|position| position.checked_sub(first)).collect())
         };
-        Self::lay_out(run.id, run.status.name(), run.steps.iter().map(node).collect())
+        let nodes = run.steps.iter().skip(first).take(TASKS_PER_PAGE).map(node).collect();
+        Self { pager: Pager { parameter: "chain", page, pages }, ..Self::lay_out(run.status.name(), nodes) }
     }
 
     /// Places steps that are in dependency order. Each comes with the positions of those that it waits for.
-    pub(super) fn lay_out(
-        run: ExecutionId,
-        state: &'static str,
-        mut nodes: Vec<(ChainStep, Vec<usize>)>,
-    ) -> Self {
-        let left_out = nodes.len().saturating_sub(DRAWN_MAX);
-        nodes.truncate(DRAWN_MAX);
+    pub(super) fn lay_out(state: &'static str, nodes: Vec<(ChainStep, Vec<usize>)>) -> Self {
+        let edges: usize = nodes.iter().map(|(_, before)| before.len()).sum();
+        let wires_per_box = if edges > WIRES_MAX { WIRES_MAX / nodes.len() } else { edges };
         let mut cells: Vec<(usize, usize)> = Vec::new();
         let mut columns: Vec<usize> = Vec::new();
         for (_, before) in &nodes {
@@ -124,9 +136,12 @@ impl Chain {
         };
         let mut steps = Vec::new();
         let mut wires = Vec::new();
-        for (position, (step, before)) in nodes.into_iter().enumerate() {
+        for (position, (mut step, mut before)) in nodes.into_iter().enumerate() {
+            cut_text(&mut step.name, NAMES_BYTES_MAX);
+            cut_text(&mut step.after, NAMES_BYTES_MAX);
+            before.sort_unstable();
             let (x, y) = corner(position).unwrap_or_default();
-            for (from_x, from_y) in before.into_iter().filter_map(corner) {
+            for (from_x, from_y) in before.into_iter().rev().take(wires_per_box).filter_map(corner) {
                 let begin = from_x + WIDTH;
                 let from = from_y + HEIGHT / 2;
                 let to = y + HEIGHT / 2;
@@ -139,13 +154,13 @@ impl Chain {
             steps.push(ChainStep { x, y, ..step });
         }
         Self {
-            run,
             state,
             width: columns.len().saturating_sub(1) * COLUMN + WIDTH + 2,
             height: rows.saturating_sub(1) * ROW + HEIGHT + 2,
             steps,
+            hidden_wires: edges - wires.len(),
             wires,
-            left_out,
+            pager: Pager { parameter: "chain", page: 1, pages: 1 },
         }
     }
 }

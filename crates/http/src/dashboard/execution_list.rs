@@ -10,7 +10,7 @@ use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRo
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded};
 use super::now::why;
-use super::tasks::shortened;
+use super::tasks::{WAITING, shortened};
 
 /// Executions per page.
 const ROWS: usize = 50;
@@ -80,7 +80,7 @@ fn status_choices(chosen: &str) -> Vec<StatusChoice> {
     let mut choices = vec![
         choice("", "Any", &[]),
         choice("failures", "Failed, timed out or lost", &Status::FAILURES),
-        choice("waiting", "Queued or retrying", &WAITING_STATUSES),
+        choice("waiting", "Waiting for any reason", &[Status::Queued, Status::Retrying, Status::Running]),
     ];
     choices.extend(Status::ALL.map(|status| choice(status.name(), StatusIcon::of(status).label, &[status])));
     choices
@@ -90,6 +90,15 @@ fn status_choices(chosen: &str) -> Vec<StatusChoice> {
 pub(super) fn task_name(visitor: &Visitor, id: TaskId) -> String {
     let name = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), id);
     name.unwrap_or_else(|| "Deleted task".into())
+}
+
+/// Whether it is a run whose open steps all wait. The API calls that `running`.
+fn is_blocked(visitor: &Visitor, row: &ExecutionRow) -> bool {
+    row.status == Status::Running && visitor.call.service.task_service().wait_reason(row.id).is_some()
+}
+
+pub(super) fn status_icon(visitor: &Visitor, row: &ExecutionRow) -> StatusIcon {
+    if is_blocked(visitor, row) { WAITING } else { StatusIcon::of(row.status) }
 }
 
 /// Finds tasks by id, by name, or else by a part of the name.
@@ -156,6 +165,12 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         Some(choice) if errors.is_empty() => {
             let executions = visitor.call.service.execution_service();
             found = executions.executions_by_status(&visitor.caller, &query, &choice.statuses).await?;
+            if !choice.statuses.is_empty() {
+                let wants_waiting = choice.value == "waiting";
+                found.items.retain(|row| {
+                    row.status != Status::Running || is_blocked(&visitor, row) == wants_waiting
+                });
+            }
         }
         Some(_) => {}
     }
@@ -190,7 +205,7 @@ fn listed(visitor: &Visitor, row: &ExecutionRow) -> ListedExecution {
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),
-        icon: StatusIcon::of(row.status),
+        icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
         trigger: match row.occurrence {
             Occurrence::Scheduled(_) | Occurrence::Moved(_) => "Schedule",

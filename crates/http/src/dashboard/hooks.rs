@@ -7,9 +7,9 @@ use escapement_service::hooks::HookView;
 
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor};
+use super::paging::{Pager, ROWS_MAX};
 use super::settings::Setting as _;
 use super::settings::hooks::Hooks;
-use super::settings::listing::{Pager, ROWS_MAX};
 
 #[derive(Template)]
 #[template(path = "hooks.html", config = "src/dashboard/askama.toml")]

@@ -7,9 +7,9 @@ use escapement_domain::agent::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentView};
 
-use super::artifacts::paging::{first_row, fitted};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::paging::{first_row, fitted};
 
 /// Running attempts of one host that are linked.
 const ATTEMPTS_LINKED: usize = 3;

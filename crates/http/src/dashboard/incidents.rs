@@ -12,9 +12,9 @@ use escapement_service::notifications::IncidentView;
 use escapement_service::{Caller, Consistency};
 use serde::Deserialize;
 
-use super::artifacts::paging::{ROWS_MAX, first_row, fitted};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::paging::{ROWS_MAX, first_row, fitted};
 
 #[derive(Template)]
 #[template(path = "incidents.html", config = "src/dashboard/askama.toml")]

@@ -1,18 +1,24 @@
 //! The limits page: pools, concurrency limits, queues, circuit breakers and workers.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
-use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, WorkerView};
+use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
+use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, TaskFilter, WorkerView};
 
 use super::csv::{Rows, optional_cell, table};
 use super::formatting::counted;
-use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes};
 use super::settings::Setting as _;
 use super::settings::gates::{self, Limits, Pools};
-use super::settings::listing::{Pager, ROWS_MAX};
 
+/// Waiting tasks that are checked for a missing worker.
+const WAITING_INSPECTED_MAX: usize = 1_000;
+const UNSERVED_SHOWN_MAX: usize = 5;
 const CSV_HEAD: &str = "what,name,state,in_use,capacity,waiting,failures";
 
 #[derive(Template)]
@@ -22,6 +28,10 @@ struct LimitsPage {
     headline: String,
     notice: Option<String>,
     pager: Pager,
+    breaker_pager: Pager,
+    queue_pager: Pager,
+    /// Why executions cannot be started by any worker.
+    unserved: Vec<String>,
     may_manage: bool,
     may_operate: bool,
     gates: Vec<LimitRow>,
@@ -91,9 +101,9 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         let waiting = view.waiting;
         BreakerRow { target, path, is_open, state, failures, waiting }
     };
-    let breakers: Vec<BreakerRow> =
+    let mut breakers: Vec<BreakerRow> =
         service.limit_service().breakers(caller).await?.into_iter().map(breaker).collect();
-    let queues = service.limit_service().queues(caller).await?;
+    let mut queues = service.limit_service().queues(caller).await?;
     let worker = |view: WorkerView| WorkerRow {
         name: format!("node {}", view.node),
         state: view.state.name(),
@@ -108,12 +118,18 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         (open, "breaker is open", "breakers are open"),
         (paused, "queue is paused", "queues are paused"),
     ];
-    let blockers: Vec<String> = blockers
+    let mut blockers: Vec<String> = blockers
         .iter()
         .filter(|(count, ..)| *count > 0)
         .map(|(count, one, several)| counted(*count, one, several))
         .collect();
-    // The limits that the headline counts belong on the first page.
+    let unserved = unserved(&visitor).await?;
+    if !unserved.is_empty() {
+        blockers.insert(0, "Work is stuck without a worker".into());
+    }
+    // The rows that the headline counts belong on the first page.
+    breakers.sort_by_key(|breaker| !breaker.is_open);
+    queues.sort_by_key(|queue| (!queue.paused, queue.running > 0));
     gates.sort_by_key(|gate| !gate.is_full || gate.waiting == 0);
     let page = LimitsPage {
         frame: Frame::new("Limits", "Limits", &visitor),
@@ -121,13 +137,37 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         may_operate: caller.may(Permission::ManageQueues).is_ok(),
         may_manage: caller.may(Permission::ManageLimits).is_ok(),
         notice: Pools::KIND.notice(&visitor).or_else(|| Limits::KIND.notice(&visitor)),
-        pager: Pager::cut(&visitor, &mut gates, ROWS_MAX),
+        pager: Pager::cut_to_bytes(&visitor, "page", &mut gates, LIST_BYTES_MAX / 2, |gate| {
+            4 * html_bytes(&gate.name) + 2 * gate.path.as_ref().map_or(0, String::len)
+        }),
+        breaker_pager: Pager::cut_to_bytes(
+            &visitor,
+            "breakers",
+            &mut breakers,
+            LIST_BYTES_MAX / 4,
+            |breaker| 2 * html_bytes(&breaker.target) + breaker.path.len(),
+        ),
+        queue_pager: Pager::cut_to_bytes(&visitor, "queues", &mut queues, LIST_BYTES_MAX / 4, |queue| {
+            2 * queue.name.len()
+        }),
+        unserved,
         gates,
         queues,
         breakers,
         workers,
     };
     Ok(visitor.show(&page))
+}
+
+/// The distinct reasons for which the task list marks tasks as stuck.
+async fn unserved(visitor: &Visitor) -> Result<Vec<String>, PageError> {
+    let tasks = visitor.call.service.task_service();
+    let survey =
+        tasks.survey(&visitor.caller, &TaskFilter::default(), TaskOrder::LastRun, SURVEYED_TASKS_MAX).await?;
+    let waiting = survey.tasks.iter().filter(|task| task.condition.is_waiting);
+    let ids: Vec<_> = waiting.take(WAITING_INSPECTED_MAX).map(|task| task.id).collect();
+    let reasons: BTreeSet<String> = tasks.unserved(&visitor.caller, &ids).into_values().collect();
+    Ok(reasons.iter().take(UNSERVED_SHOWN_MAX).map(|reason| excerpt(visitor.zone.localize(reason))).collect())
 }
 
 fn name_of(gate: &ConcurrencyLimit) -> String {

@@ -28,6 +28,7 @@ mod navigation;
 mod notifications;
 mod now;
 mod output;
+mod paging;
 mod prose;
 #[cfg(feature = "oidc")]
 mod provider_sign_in;

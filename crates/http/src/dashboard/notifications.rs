@@ -19,8 +19,8 @@ use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::incidents::describe_problem;
+use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes, shrunk};
 use super::settings::Setting as _;
-use super::settings::listing::Pager;
 use super::settings::notifications::Notifications;
 use crate::problem::Problem;
 
@@ -42,6 +42,8 @@ struct NotificationsPage {
     headline: String,
     notice: Option<String>,
     pager: Pager,
+    /// The address of the list that is paged: the notifications, or the undelivered messages of one.
+    list: String,
     failed_test: Option<String>,
     may_manage: bool,
     warning: Option<DeliveryWarning>,
@@ -94,12 +96,30 @@ struct UndeliveredRow {
     error: String,
 }
 
+impl NotificationsPage {
+    /// Halves the lists of messages and incidents, which have pages of their own.
+    fn shrink(&mut self) -> bool {
+        let mut has_shrunk = false;
+        for row in &mut self.notifications {
+            let messages = row.undelivered.len() / 2;
+            let incidents = row.incidents.len() / 2;
+            row.undelivered.drain(..messages);
+            row.older_undelivered += messages;
+            row.incidents.truncate(row.incidents.len() - incidents);
+            row.more_incidents += incidents;
+            has_shrunk |= messages + incidents > 0;
+        }
+        has_shrunk
+    }
+}
+
 /// Builds the rows of the page for one visitor.
 struct RowBuilder<'a> {
     visitor: &'a Visitor,
     now: Timestamp,
     /// The tasks whose incidents the visitor may acknowledge.
     operable: BTreeSet<TaskId>,
+    undelivered_max: usize,
 }
 
 impl RowBuilder<'_> {
@@ -118,7 +138,7 @@ impl RowBuilder<'_> {
         if view.destinations.iter().any(|destination| destination.undelivered > 0) {
             undelivered = service.undelivered(caller, name).await?;
         }
-        let older_undelivered = undelivered.len().saturating_sub(UNDELIVERED_ROWS_MAX);
+        let older_undelivered = undelivered.len().saturating_sub(self.undelivered_max);
         // Below format 17, a notification tracks only failing tasks.
         let incidents = if view.incidents.is_empty() {
             view.problems
@@ -179,7 +199,7 @@ impl RowBuilder<'_> {
             subject: incident.subject.clone(),
             url,
             problem: describe_problem(incident.kind, incident.count),
-            reason: self.visitor.zone.localize(&incident.reason),
+            reason: excerpt(self.visitor.zone.localize(&incident.reason)),
             since: self.time(incident.since),
             state,
             acknowledge: (may_acknowledge && incident.acknowledged.is_none())
@@ -218,7 +238,7 @@ impl RowBuilder<'_> {
             title: view.title,
             destination: Destination::from(view.destination).label(),
             at: self.time(view.at),
-            error: view.error.to_string(),
+            error: excerpt(view.error.to_string()),
         }
     }
 }
@@ -252,25 +272,38 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
     let tested = tested.filter(|name| found.iter().any(|view| &*view.name == name.as_str()));
     let notice =
         tested.map(|name| format!("The test message was sent: every destination of {name} accepted it."));
+    let chosen = visitor.call.parameters()?.text("undelivered");
+    found.retain(|view| chosen.as_deref().is_none_or(|name| name == &*view.name));
     let pager = Pager::cut(visitor, &mut found, NOTIFICATIONS_MAX);
     // The list was just read linearizably, so local reads are fresh enough.
     let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
     let operable = operable(visitor, &caller, &found).await;
-    let builder = RowBuilder { visitor, now: service.now(), operable };
+    let undelivered_max = if chosen.is_some() { usize::MAX } else { UNDELIVERED_ROWS_MAX };
+    let builder = RowBuilder { visitor, now: service.now(), operable, undelivered_max };
     let mut notifications = Vec::new();
     for view in found {
         notifications.push(builder.notification(&caller, view).await?);
     }
-    Ok(NotificationsPage {
+    let mut page = NotificationsPage {
         frame: Frame::new("Notifications", "Notifications", visitor),
         headline,
         notice: notice.or_else(|| Notifications::KIND.notice(visitor)),
         pager,
+        list: "/notifications".into(),
         failed_test: None,
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         warning: warns.then_some(DeliveryWarning::PasswordInClearText),
         notifications,
-    })
+    };
+    let Some(name) = chosen else { return Ok(shrunk(page, NotificationsPage::shrink)) };
+    let missing = || Problem::not_found(format!("there is no notification `{name}`"));
+    let messages = &mut page.notifications.first_mut().ok_or_else(missing)?.undelivered;
+    page.headline = counted(messages.len(), "undelivered message", "undelivered messages");
+    page.list = format!("/notifications?undelivered={name}");
+    page.pager = Pager::cut_to_bytes(visitor, "page", messages, LIST_BYTES_MAX / 2, |message| {
+        html_bytes(&message.title) + html_bytes(&message.destination) + html_bytes(&message.error)
+    });
+    Ok(page)
 }
 
 /// The tasks with an incident that a visitor may operate.
@@ -430,4 +463,62 @@ async fn discard(visitor: &Visitor, message: Option<u64>) -> Page {
     let name = visitor.call.segment("name");
     visitor.call.service.notification_service().discard(&visitor.caller, name, message).await?;
     Ok(see_other("/notifications"))
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_security::Role;
+    use escapement_service::testing::caller;
+
+    use super::*;
+    use crate::dashboard::navigation::Navigation;
+
+    #[test]
+    fn many_undelivered_messages_leave_the_newest_and_a_link_to_the_others() {
+        let at = DisplayTime { exact: String::new(), full: String::new(), text: String::new() };
+        let message = |number| UndeliveredRow {
+            number,
+            title: "nightly failed".into(),
+            destination: "Slack".into(),
+            at: at.clone(),
+            error: "e".repeat(400),
+        };
+        let row = |_| NotificationRow {
+            path: String::new(),
+            lacks_mail_server: false,
+            name: "ops".into(),
+            channel: String::new(),
+            events: String::new(),
+            last: None,
+            is_failing: true,
+            delayed: None,
+            incidents: Vec::new(),
+            more_incidents: 0,
+            destinations: Vec::new(),
+            undelivered: (1..=20).map(message).collect(),
+            older_undelivered: 0,
+        };
+        let frame = Frame {
+            title: String::new(),
+            tenant: "acme".into(),
+            zone: "UTC",
+            others: String::new(),
+            proxy: String::new(),
+            navigation: Navigation::new("Notifications", &caller("ada", "acme", &[Role::Admin])),
+        };
+        let page = NotificationsPage {
+            frame,
+            headline: String::new(),
+            notice: None,
+            pager: Pager { parameter: "page", page: 1, pages: 1 },
+            list: String::new(),
+            failed_test: None,
+            may_manage: true,
+            warning: None,
+            notifications: (0..NOTIFICATIONS_MAX).map(row).collect(),
+        };
+        let html = shrunk(page, NotificationsPage::shrink).render().expect("a page");
+        assert!(html.len() < 100_000, "{} bytes", html.len());
+        assert!(html.contains("/undelivered/20/resend") && html.contains("?undelivered=ops"));
+    }
 }

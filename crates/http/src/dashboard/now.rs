@@ -8,7 +8,6 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_service::executions::service::LogQuery;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
 use escapement_service::{Consistency, ServiceError, TaskFilter, TaskView};
@@ -18,11 +17,11 @@ use super::execution_list::{WAITING_STATUSES, task_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::output::Line;
+use super::paging::excerpt;
+use super::runs::log::last_lines;
 use super::strip::{ChartRange, RANGES, Strip};
 use super::tasks::{WAITING, grouped};
 
-/// Output lines read to find the last ones.
-const PAGE: usize = 1_000;
 /// Number of executions used to estimate a task's typical duration.
 const DURATION_SAMPLES: usize = 20;
 /// Rows per section.
@@ -46,6 +45,7 @@ struct Now {
     is_new: bool,
     facts: Vec<(&'static str, String, &'static str)>,
     alerts: Vec<ActiveAlert>,
+    alert_count: usize,
     /// The names of the notifications that have a failing destination; empty if there is none.
     failing_notifications: String,
     /// How many approvals wait, as a sentence; empty if there is none.
@@ -131,8 +131,9 @@ pub(super) async fn show(mut visitor: Visitor) -> Page {
         strip,
         is_new,
         facts: facts(&visitor).await?,
-        alerts,
-        failing_notifications,
+        alert_count: alerts.len(),
+        alerts: alerts.into_iter().take(ROWS).collect(),
+        failing_notifications: excerpt(failing_notifications),
         approvals: super::approvals::summary(&visitor).await?,
         failures,
         failing_count: grouped(failing.len()) + if survey.omits_failing { "+" } else { "" },
@@ -212,23 +213,15 @@ async fn failure(
             may_retry: false,
         });
     };
-    let mut lines = Vec::new();
-    if with_lines {
-        let query = LogQuery { attempt: Some(row.attempt), after: None, limit: PAGE };
-        let page = service.execution_service().execution_logs(&visitor.caller, row.id, query).await?;
-        let begin = page.items.len().saturating_sub(LINES);
-        let text = |line| Line::of(line, visitor.zone);
-        // For longer output, the end is on the execution's page.
-        lines = page.items[begin..].iter().filter(|_| page.next.is_none()).map(text).collect();
-    }
+    let lines = if with_lines { last_lines(visitor, row, LINES).await? } else { Vec::new() };
     Ok(FailedExecution {
         path: format!("/executions/{}", row.id),
         has_execution: true,
         name,
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
-        reason: visitor.zone.localize(&why(row)),
-        lines,
+        reason: excerpt(visitor.zone.localize(&why(row))),
+        lines: lines.iter().map(|line| Line::of(line, visitor.zone)).collect(),
         may_retry: may_operate && !service.monitor_service().is_monitor(&visitor.caller, row.task),
     })
 }
@@ -319,7 +312,7 @@ async fn facts(visitor: &Visitor) -> Result<Vec<(&'static str, String, &'static 
         .collect();
     let (text, breaker_tone) = match open.len() {
         0 => ("all closed".into(), ""),
-        count => (format!("{count} open: {}", open.join(", ")), "wait"),
+        count => (format!("{count} open: {}", excerpt(open.join(", "))), "wait"),
     };
     Ok(vec![
         ("Cluster", nodes, tone),

@@ -4,9 +4,14 @@ use anstyle_parse::{Params, Parser, Perform};
 use escapement_service::read_models::OutputLine;
 
 use super::formatting::DisplayTime;
+use super::paging::{cut_text, html_bytes};
 use super::zone::Zone;
 
-/// A line of output.
+/// The HTML of a line in an excerpt.
+const LINE_BYTES_MAX: usize = 1_000;
+const SPAN_MARKUP_BYTES: usize = 24;
+
+/// The beginning of a line of output.
 pub(super) struct Line {
     pub(super) at: DisplayTime,
     pub(super) pieces: Vec<StyledSpan>,
@@ -24,6 +29,13 @@ pub(super) struct StyledSpan {
 impl Line {
     pub(super) fn of(line: &OutputLine, zone: Zone) -> Self {
         let mut pieces = pieces(&line.text);
+        let mut remaining = LINE_BYTES_MAX;
+        let last = pieces.iter_mut().position(|piece| {
+            let is_cut = cut_text(&mut piece.text, remaining);
+            remaining = remaining.saturating_sub(html_bytes(&piece.text) + SPAN_MARKUP_BYTES);
+            is_cut
+        });
+        pieces.truncate(last.map_or(usize::MAX, |last| last + 1));
         if line.stream == escapement_service::read_models::LineStream::System {
             pieces.iter_mut().for_each(|piece| piece.tone = "a8");
         }

@@ -123,7 +123,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         rate => format!(
             "{} of {} succeeded",
             format_rate(rate),
-            counted(total.count() as usize, "execution", "executions")
+            counted((total.succeeded() + total.failed()) as usize, "execution", "executions")
         ),
     };
     let before = match found.before.total.success_rate() {

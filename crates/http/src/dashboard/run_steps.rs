@@ -14,6 +14,7 @@ use super::chain::{Chain, ChainStep};
 use super::formatting::{StatusIcon, format_duration};
 use super::frame::{Page, PageError, Visitor, encoded, see_other};
 use super::now::why;
+use super::paging::excerpt;
 use crate::problem::Problem;
 use crate::request::Parameters;
 
@@ -79,11 +80,21 @@ pub(super) struct MatrixPage {
     /// The filters by status: address, label, and whether it is the current one.
     pub(super) tabs: Vec<(String, String, bool)>,
     pub(super) items: Vec<StepLine>,
+    /// For each item, the address of the page that starts with it.
+    addresses: Vec<String>,
     /// The address of the next items.
     pub(super) next: Option<String>,
 }
 
 impl RunSteps {
+    /// Moves half of the listed items to the next page. Returns false if there are too few.
+    pub(super) fn shrink(&mut self) -> bool {
+        let Some(matrix) = self.matrix.as_mut().filter(|matrix| matrix.items.len() > 1) else { return false };
+        matrix.items.truncate(matrix.items.len() / 2);
+        matrix.next = matrix.addresses.get(matrix.items.len()).cloned();
+        true
+    }
+
     /// The steps of the workflow that an execution is the run or a step of, if any.
     pub(super) async fn of(
         visitor: &Visitor,
@@ -137,7 +148,7 @@ impl RunSteps {
         };
         Ok(Some(Self {
             page: format!("/executions/{id}"),
-            graph: Chain::lay_out(id, run.row.status.name(), nodes),
+            graph: Chain::lay_out(run.row.status.name(), nodes),
             steps,
             pages: pages.collect(),
             matrix: listed.map(|step| matrix_page(visitor, &run, step, filter)),
@@ -238,7 +249,7 @@ fn step_line(visitor: &Visitor, run: &WorkflowView, step: &WorkflowStep) -> Step
         name: step.name.to_string(),
         icon,
         duration: duration(step.rows().filter_map(|row| row.started_at).min(), finished, service.now()),
-        detail: visitor.zone.localize(&detail),
+        detail: excerpt(visitor.zone.localize(&detail)),
         after: step.needs.join(" and "),
         shares: shares(step),
     }
@@ -279,14 +290,14 @@ fn matrix_page(
     let mut rows = step.items.range(filter.start..).filter(|(_, row)| matches(row));
     let line = |row: &ExecutionRow| StepLine {
         page: format!("/executions/{}", row.id),
-        name: item_name(row).unwrap_or_default(),
+        name: excerpt(item_name(row).unwrap_or_default()),
         icon: StatusIcon::of(row.status),
         duration: duration(row.started_at, row.finished_at, now),
-        detail: visitor.zone.localize(&if row.bound_host().is_some() {
+        detail: excerpt(visitor.zone.localize(&if row.bound_host().is_some() {
             host_detail(visitor, row)
         } else {
             why(row)
-        }),
+        })),
         after: String::new(),
         shares: Vec::new(),
     };
@@ -297,6 +308,11 @@ fn matrix_page(
             (false, _) => format!("Items of {}", step.name),
         },
         tabs: std::iter::once(tab(None, "All".to_owned())).chain(by_status).collect(),
+        addresses: rows
+            .clone()
+            .take(ITEMS_PER_PAGE)
+            .map(|(index, _)| items_address(run, step, filter.status, *index))
+            .collect(),
         items: rows.by_ref().take(ITEMS_PER_PAGE).map(|(_, row)| line(row)).collect(),
         next: rows.next().map(|(index, _)| items_address(run, step, filter.status, *index)),
     }

@@ -19,9 +19,11 @@ use self::time_bar::{TimeBar, expected_end};
 use super::chain::Chain;
 use super::confirm::Confirmation;
 use super::csv::{optional_cell, pages};
+use super::execution_list::status_icon;
 use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_duration};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::now::why;
+use super::paging::{cut_text, shrunk};
 use super::run_steps::{ItemFilter, RunSteps, step_heading};
 
 /// How much of the parameters and of the result is shown until the user asks for all.
@@ -68,10 +70,24 @@ struct ExecutionPage {
     needs_force: bool,
 }
 
+impl ExecutionPage {
+    fn shrink(&mut self) -> bool {
+        self.log.shrink() || self.run_steps.as_mut().is_some_and(RunSteps::shrink)
+    }
+
+    fn address(&self, query: &str) -> String {
+        format!("/executions/{}{query}", self.id)
+    }
+}
+
 pub(super) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let request = LogRequest::read(&mut parameters);
     let is_full = parameters.flag("full");
+    // The history reads its own page number.
+    parameters.text("history");
+    let chain_page =
+        parameters.number("chain", 1..=u64::from(u32::MAX)).and_then(|page| usize::try_from(page).ok());
     let items = ItemFilter::read(&mut parameters);
     parameters.finish()?;
     let service = &visitor.call.service;
@@ -89,7 +105,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let mut result = row.result_text().filter(|_| !repeats_output).map(indented).unwrap_or_default();
     let values = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
     let mut values = values.filter(|text| *text != "{}").map(indented);
-    let cut = |text: &mut String| !is_full && shortened(text, VALUE_BYTES_MAX);
+    let cut = |text: &mut String| !is_full && cut_text(text, VALUE_BYTES_MAX);
     let expected = expected_end(&visitor, &row).await?;
     let is_open = !row.status.is_final();
     let run_steps = RunSteps::of(&visitor, &row, &items, may_operate).await?;
@@ -107,7 +123,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         task: row.task.to_string(),
         name,
         due: visitor.zone.day(row.scheduled_at),
-        icon: StatusIcon::of(row.status),
+        icon: status_icon(&visitor, &row),
         state: visitor.zone.localize(&state(&visitor, &row, expected)),
         bar: TimeBar::of(&visitor, &row, expected),
         log,
@@ -118,7 +134,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         result,
         has_task,
         may_edit,
-        chain: Chain::of(&visitor, &row).await?,
+        chain: Chain::of(&visitor, &row, chain_page).await?,
         has_tests: service.test_result_service().may_have_results(caller, &row),
         may_cancel: may_operate && is_open,
         may_retry: may_operate
@@ -128,7 +144,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
             && may_retry_step,
         needs_force: row.skip_reason().is_some_and(SkipReason::is_condition),
     };
-    Ok(visitor.show(&page))
+    Ok(visitor.show(&shrunk(page, ExecutionPage::shrink)))
 }
 
 fn noun(service: &Service, row: &ExecutionRow) -> &'static str {
@@ -148,16 +164,6 @@ fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
     format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
 }
 
-/// Cuts a text that is too long, and returns whether it was.
-fn shortened(text: &mut String, bytes_max: usize) -> bool {
-    let is_too_long = text.len() > bytes_max;
-    if is_too_long {
-        text.truncate(log_text::boundary_before(text, bytes_max));
-        text.push('…');
-    }
-    is_too_long
-}
-
 fn indented(json: &str) -> String {
     serde_json::from_str::<serde_json::Value>(json)
         .map_or_else(|_| json.to_owned(), |value| format!("{value:#}"))
@@ -173,6 +179,9 @@ fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>)
         row.progress.as_ref().map(|progress| format!(" {} %: {}", progress.percent, progress.message));
     match (row.status, lasted) {
         (Status::Succeeded, Some(lasted)) => format!(" after {lasted}."),
+        (Status::Running, _) if let Some(reason) = service.task_service().wait_reason(row.id) => {
+            format!(": {reason}")
+        }
         (Status::Running, Some(lasted)) => {
             let left = expected_end.map(|end| format_rough_duration(end.since(service.now())));
             let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();

@@ -93,6 +93,14 @@ impl Draft {
         Self::of(document, context)
     }
 
+    /// The initial draft for a new monitor.
+    pub(super) fn monitor(context: Context) -> Self {
+        let Self { mut document, context, .. } = Self::fresh(context);
+        document["action"] = json!({ "type": "queue", "queue": "pings" });
+        document["queue_timeout"] = "10m".into();
+        Self::of(document, context)
+    }
+
     /// Applies a submitted form to the document that it carries, or else to this draft's.
     pub(super) fn submit(mut self, mut posted: Fields) -> Self {
         if let Some(text) = posted.remove("yaml") {

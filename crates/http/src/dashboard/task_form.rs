@@ -14,7 +14,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::tasks::task::Task;
 use escapement_security::Permission;
-use escapement_service::{ServiceError, TaskView};
+use escapement_service::{ServiceError, TaskFilter, TaskView};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -98,6 +98,17 @@ fn errors_of(error: ServiceError) -> Vec<ValidationError> {
         ServiceError::Invalid { faults: errors } => errors,
         other => general_error(Problem::from(other).detail()),
     }
+}
+
+/// Replaces advice for the API or the command line with the page that does the same.
+fn for_dashboard(message: &str) -> String {
+    if let Some((problem, path)) = message.split_once("create it with PUT /api/") {
+        let page = if path.starts_with("pools") { "Limits" } else { "Calendars" };
+        return format!("{problem}create it under Settings, {page}");
+    }
+    message
+        .replace("with `escapement secret put NAME`", "under Settings, Secrets,")
+        .replace("`escapement agent list` shows the hosts", "see the Hosts page")
 }
 
 fn json_of(task: TaskView) -> Result<String, ServiceError> {
@@ -229,6 +240,24 @@ impl<'a> Editor<'a> {
         Some(changes)
     }
 
+    /// Names need not be unique, but a second task of one name is rarely intended.
+    async fn namesake_warning(&self, name: &str) -> Option<String> {
+        if self.task.as_ref().is_some_and(|task| task.definition.name == name) {
+            return None;
+        }
+        let filter = TaskFilter { name: Some(name.into()), ..TaskFilter::default() };
+        let found = self
+            .visitor
+            .call
+            .service
+            .task_service()
+            .tasks(&self.visitor.caller, &filter, None, 1)
+            .await
+            .ok()?;
+        (!found.items.is_empty())
+            .then(|| format!("Another task is named `{name}`. Saving does not replace it."))
+    }
+
     async fn show(self, draft: Draft, mut errors: Vec<ValidationError>) -> Page {
         let visitor = self.visitor;
         let checked = self.check(&draft).await.ok();
@@ -238,11 +267,14 @@ impl<'a> Editor<'a> {
         if self.hidden.contains_key("from") && draft.document.to_string().contains("***") {
             warnings.push("Credentials that are shown as `***` were not copied. Enter them again.".into());
         }
-        errors.iter_mut().for_each(|error| error.detail = visitor.zone.localize(&error.detail));
+        if let Some(checked) = &checked {
+            warnings.extend(self.namesake_warning(&checked.definition.name).await);
+        }
+        warnings.iter_mut().for_each(|warning| *warning = for_dashboard(warning));
+        let reworded = |error: &ValidationError| visitor.zone.localize(&for_dashboard(&error.detail));
+        errors.iter_mut().for_each(|error| error.detail = reworded(error));
         let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
-        let first = |errors: Vec<ValidationError>| {
-            errors.first().map_or_else(String::new, |error| visitor.zone.localize(&error.detail))
-        };
+        let first = |errors: Vec<ValidationError>| errors.first().map_or_else(String::new, reworded);
         let title = self.task.as_ref().map_or("New task", |task| &task.definition.name);
         let page = FormPage {
             frame: Frame::new("Tasks", title, visitor),
@@ -283,6 +315,15 @@ impl<'a> Editor<'a> {
         let Visitor { call, caller, .. } = self.visitor;
         // The version check prevents overwriting a concurrent edit.
         let version = self.hidden.get("version").and_then(|version| version.parse().ok());
+        if let Some(task) = &self.task
+            && version.is_some_and(|loaded: u32| loaded != task.version)
+        {
+            self.hidden.insert("version".into(), task.version.to_string());
+            self.hidden.insert("reviewed".into(), digest(&draft));
+            let detail =
+                "The task was changed after you opened this form. Saving again overwrites that change.";
+            return self.show(draft, general_error(detail)).await;
+        }
         let saved = match self.id() {
             Some(id) => call.service.task_service().update_task(caller, id, version, checked).await,
             None => call.service.task_service().create_task(caller, checked).await,
@@ -301,15 +342,17 @@ impl<'a> Editor<'a> {
     }
 }
 
-/// Shows an empty form, or a copy of the task `from`.
+/// Shows an empty form, one for a monitor, or a copy of the task `from`.
 pub(super) async fn new(visitor: Visitor) -> Page {
     visitor.caller.may(Permission::CreateTasks)?;
     let mut parameters = visitor.call.parameters()?;
+    let is_monitor = parameters.flag("monitor");
     let source = parameters.id::<TaskId>("from");
     let view = parameters.choice("view", &VIEWS).unwrap_or_default();
     parameters.finish()?;
     let mut editor = Editor::new(&visitor, None, &Fields::new())?;
     let draft = match source {
+        None if is_monitor => Draft::monitor(editor.context()),
         None => Draft::fresh(editor.context()),
         Some(id) => {
             let source = visitor.call.service.task_service().task(&visitor.caller, id).await?;

@@ -8,10 +8,14 @@ use escapement_service::DefinitionVersion;
 use super::differences::{Difference, differences};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::{LIST_BYTES_MAX, count_within, cut_text, html_bytes, shrunk};
 use crate::problem::Problem;
 
 /// Versions per page.
 const ROWS: usize = 20;
+/// The HTML of a changed value in the list of versions. A comparison is never cut.
+const VALUE_BYTES_MAX: usize = 2_000;
+const CHANGE_MARKUP_BYTES: usize = 80;
 
 #[derive(Template)]
 #[template(path = "task_history.html", config = "src/dashboard/askama.toml")]
@@ -34,6 +38,33 @@ struct VersionRow {
     by: String,
     /// The changes in this version; `None` for the oldest known version.
     changes: Option<Vec<Difference>>,
+    is_cut: bool,
+}
+
+impl VersionRow {
+    fn bounded(mut self) -> Self {
+        let Some(changes) = &mut self.changes else { return self };
+        for value in changes.iter_mut().flat_map(|change| change.before.iter_mut().chain(&mut change.after)) {
+            self.is_cut |= cut_text(value, VALUE_BYTES_MAX);
+        }
+        let sizes = changes.iter().map(|change| {
+            let texts = change.before.iter().chain(&change.after).chain([&change.what]);
+            CHANGE_MARKUP_BYTES + texts.map(|text| html_bytes(text)).sum::<usize>()
+        });
+        let count = count_within(sizes, LIST_BYTES_MAX / 4);
+        self.is_cut |= count < changes.len();
+        changes.truncate(count);
+        self
+    }
+}
+
+impl HistoryPage {
+    /// Moves half of the versions to the next page.
+    fn shrink(&mut self) -> bool {
+        let moved = self.rows.drain(self.rows.len().div_ceil(2)..).next().map(|row| row.version);
+        self.older = moved.or(self.older);
+        moved.is_some()
+    }
 }
 
 /// One version of the task that the path names.
@@ -66,6 +97,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         version: one.version,
         at: visitor.zone.day(one.at),
         by: one.by.to_string(),
+        is_cut: false,
         changes: found
             .get(place + 1)
             .map(|before| differences(&visitor, &before.definition, &one.definition)),
@@ -87,9 +119,9 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         },
         present: task.version,
         may_change: caller.may_change(&task.owner).is_ok(),
-        rows: found.iter().enumerate().take(ROWS).map(row).collect(),
+        rows: found.iter().enumerate().take(ROWS).map(row).map(VersionRow::bounded).collect(),
         compared,
         older: found.get(ROWS).map(|next| next.version),
     };
-    Ok(visitor.show(&page))
+    Ok(visitor.show(&shrunk(page, HistoryPage::shrink)))
 }

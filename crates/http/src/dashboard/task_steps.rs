@@ -12,7 +12,7 @@ pub(super) struct DefinedStep {
 
 /// The steps of an action's document, in dependency order; none unless it is a workflow.
 pub(super) fn rows(action: &Value) -> Vec<DefinedStep> {
-    let row = |(name, step)| DefinedStep { name, summary: summary(&step) };
+    let row = |(name, step)| DefinedStep { name, summary: super::paging::excerpt(summary(&step)) };
     minimal_steps(action).into_iter().map(row).collect()
 }
 

@@ -5,6 +5,8 @@ mod list_query;
 mod marks;
 pub(super) mod selection;
 
+use actix_web::HttpResponse;
+use actix_web::http::header::CACHE_CONTROL;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_audit::definition_json;
@@ -24,16 +26,21 @@ use escapement_service::{TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::execution_list::status_icon;
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::monitor::MonitorSection;
 use super::now::why;
+use super::paging::{count_within, cut_text, excerpt, html_bytes};
 use super::zone::Zone;
 use crate::problem::Problem;
 
 /// Executions and upcoming fires on a task's page.
 const EXECUTIONS: usize = 30;
 const FIRES: usize = 5;
+/// The HTML of the definition, of the list of steps and of the labels, each.
+const SECTION_BYTES_MAX: usize = 14_000;
+const STEP_MARKUP_BYTES: usize = 90;
 
 #[derive(Template)]
 #[template(path = "task.html", config = "src/dashboard/askama.toml")]
@@ -53,6 +60,12 @@ struct TaskPage {
     steps: Vec<super::task_steps::DefinedStep>,
     runs: Vec<ExecutionListRow>,
     definition: String,
+    is_definition_cut: bool,
+    more_steps: usize,
+    more_labels: usize,
+    /// A rejected pause, and why it was rejected.
+    pause: Pause,
+    pause_errors: Pause,
     /// Why no worker can start its execution.
     unserved: Option<String>,
     /// Each label, with the path of the tasks that have it.
@@ -121,25 +134,54 @@ async fn runs(
     Ok(visitor.call.service.execution_service().executions(&visitor.caller, &query).await?.items)
 }
 
+impl TaskPage {
+    /// Cuts the parts that grow with the definition.
+    fn bounded(mut self) -> Self {
+        self.is_definition_cut = cut_text(&mut self.definition, SECTION_BYTES_MAX);
+        let sizes =
+            self.steps.iter().map(|step| STEP_MARKUP_BYTES + step.name.len() + html_bytes(&step.summary));
+        let steps = count_within(sizes, SECTION_BYTES_MAX);
+        self.more_steps = self.steps.drain(steps..).count();
+        let sizes = self.labels.iter().map(|(label, path)| html_bytes(label) + path.len());
+        let labels = count_within(sizes, SECTION_BYTES_MAX);
+        self.more_labels = self.labels.drain(labels..).count();
+        self
+    }
+}
+
 pub(super) async fn show(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let requested_time = parameters.text("at").unwrap_or_default();
+    let wants_definition = parameters.flag("definition");
+    parameters.finish()?;
+    let page = page(&visitor, requested_time).await?;
+    if wants_definition {
+        return Ok(HttpResponse::Ok()
+            .content_type("application/json")
+            .insert_header((CACHE_CONTROL, "no-store"))
+            .body(page.definition));
+    }
+    Ok(visitor.show(&page.bounded()))
+}
+
+async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, PageError> {
     let service = &visitor.call.service;
     let id = visitor.call.task()?;
     let task = service.task_service().task(&visitor.caller, id).await?;
-    let mut parameters = visitor.call.parameters()?;
-    let requested_time = parameters.text("at").unwrap_or_default();
-    parameters.finish()?;
     let at = visitor.zone.read(&requested_time);
     let explained = service.schedule_service().explain(&visitor.caller, id, at, FIRES).await?;
     let now = service.now();
-    let last = runs(&visitor, id, EXECUTIONS).await?;
+    let last = runs(visitor, id, EXECUTIONS).await?;
     let run = |row: &std::sync::Arc<ExecutionRow>| ExecutionListRow {
         id: row.id.to_string(),
-        icon: StatusIcon::of(row.status),
+        icon: status_icon(visitor, row),
         at: visitor.zone.day(row.scheduled_at),
         lasted: row
             .started_at
             .map_or_else(String::new, |began| format_duration(row.finished_at.unwrap_or(now).since(began))),
-        why: visitor.zone.localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
+        why: excerpt(
+            visitor.zone.localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
+        ),
     };
     let mut definition = definition_json(&task.definition);
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
@@ -150,8 +192,8 @@ pub(super) async fn show(visitor: Visitor) -> Page {
     let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
-    let page = TaskPage {
-        frame: Frame::new("Tasks", task.definition.name.clone(), &visitor),
+    Ok(TaskPage {
+        frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
         id: id.to_string(),
         steps,
         icon: icon_of(&task, service.task_service().condition(&visitor.caller, id)),
@@ -167,7 +209,7 @@ pub(super) async fn show(visitor: Visitor) -> Page {
             .collect(),
         unserved: service.task_service().unserved(&visitor.caller, &[id]).remove(&id),
         labels: labels.map(|label| (label.clone(), format!("/tasks?label={}", encoded(&label)))).collect(),
-        can_start: can_start(&visitor, &task),
+        can_start: can_start(visitor, &task),
         has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
         may_create: visitor.may_create(),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
@@ -185,8 +227,12 @@ pub(super) async fn show(visitor: Visitor) -> Page {
         loan: loan_sentences(&task, visitor.zone),
         description: task.definition.description,
         name: task.definition.name,
-    };
-    Ok(visitor.show(&page))
+        is_definition_cut: false,
+        more_steps: 0,
+        more_labels: 0,
+        pause: Pause::default(),
+        pause_errors: Pause::default(),
+    })
 }
 
 /// An upcoming fire in the viewer's time zone, with the schedule's local time if it differs.
@@ -203,12 +249,12 @@ fn paused_until(until: &DisplayTime, reason: Option<&str>) -> String {
     format!("paused until {}{why}", until.full)
 }
 
-fn back(id: TaskId) -> actix_web::HttpResponse {
+fn back(id: TaskId) -> HttpResponse {
     see_other(&format!("/tasks/{id}"))
 }
 
 /// The pause form: end time and reason, both optional.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Pause {
     until: String,
@@ -217,15 +263,31 @@ pub(super) struct Pause {
 
 pub(super) async fn pause(visitor: Visitor, form: Form<Pause>) -> Page {
     let id = visitor.call.task()?;
-    let Pause { until, reason } = form.into_inner();
+    let Pause { until, reason } = form.0.clone();
     let non_blank = |text: String| Some(text).filter(|text| !text.trim().is_empty());
     let until =
         non_blank(until).map(|until| visitor.zone.read(&until).map_or(until, |until| until.to_string()));
     let text = serde_json::json!({ "until": until, "reason": non_blank(reason) }).to_string();
     let node = json::parse(text.as_bytes()).map_err(Problem::from)?;
-    let terms = pause_terms(node, visitor.call.service.now()).map_err(Problem::invalid)?;
+    let terms = match pause_terms(node, visitor.call.service.now()) {
+        Ok(terms) => terms,
+        Err(errors) => return reject_pause(&visitor, form.into_inner(), Problem::invalid(errors)).await,
+    };
     visitor.call.service.task_service().pause_task(&visitor.caller, id, terms).await?;
     Ok(back(id))
+}
+
+/// Shows the task's page with the input and its errors, if that page has the form.
+async fn reject_pause(visitor: &Visitor, pause: Pause, problem: Problem) -> Page {
+    let page = page(visitor, String::new()).await.ok().filter(|page| page.may_operate && !page.is_paused);
+    let Some(page) = page else { return Err(problem.into()) };
+    let mut pause_errors = Pause::default();
+    for error in problem.errors() {
+        let field =
+            if error.pointer == "/reason" { &mut pause_errors.reason } else { &mut pause_errors.until };
+        *field = visitor.zone.localize(&error.detail);
+    }
+    Ok(visitor.render_with_status(problem.status, &TaskPage { pause, pause_errors, ..page.bounded() }))
 }
 
 pub(super) async fn resume(visitor: Visitor) -> Page {

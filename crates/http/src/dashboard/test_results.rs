@@ -6,9 +6,9 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Span;
 use escapement_service::test_results::{CaseCounts, CaseStatus, FlakyCase, MergedCase};
 
-use super::artifacts::paging::{first_row, fitted};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, Visitor, encoded};
+use super::paging::{first_row, fitted};
 use crate::api::test_results::{executions, status};
 
 #[derive(Template)]

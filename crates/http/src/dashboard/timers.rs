@@ -15,10 +15,10 @@ use escapement_service::timers::TimerSummary;
 use escapement_service::{ServiceError, TaskView};
 use serde::Deserialize;
 
-use super::artifacts::paging::{ROWS_MAX, fitted};
 use super::confirm::Confirmation;
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::paging::{ROWS_MAX, fitted};
 
 /// The feedback for each value of the parameter `done`.
 const NOTICES: [(&str, &str); 4] = [

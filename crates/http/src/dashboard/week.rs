@@ -12,6 +12,8 @@ use super::frame::{Page, PageError, Visitor};
 
 const HOUR: Span = Span::hours(1);
 const HOURS: u32 = 24;
+/// The shades span at least this multiple of the average hour, so that an even load stays pale.
+const SCALE_MIN_AVERAGES: u64 = 12;
 /// Each shade, and the share of the busiest hour from which it applies.
 const SHADES: [(&str, f64); 4] = [("h5", 0.5), ("h4", 0.2), ("h3", 0.1), ("h2", 0.04)];
 
@@ -45,7 +47,9 @@ impl Week {
             return Ok(Self { finding: None, days: Vec::new() });
         };
         let peak = Peak::of(&load.steps, &load.counts);
-        let most = peak.map_or(0, |peak| peak.fires);
+        let total: u64 = load.counts.iter().sum();
+        let scale_min = total * SCALE_MIN_AVERAGES / load.counts.len().max(1) as u64;
+        let most = peak.map_or(0, |peak| peak.fires).max(scale_min);
         // An hour repeated by a DST change is merged with the first.
         let mut found: BTreeMap<NaiveDate, BTreeMap<u32, (Timestamp, u64)>> = BTreeMap::new();
         for (index, count) in load.counts.iter().enumerate() {
@@ -62,7 +66,6 @@ impl Week {
             let hours = (0..HOURS).map(hour).collect();
             (date.format("%a").to_string(), date.format("%-d").to_string(), hours)
         };
-        let total: u64 = load.counts.iter().sum();
         // An hour close to the average is not reported as a peak.
         let stands_out = peak.filter(|peak| peak.fires * 24 > total / 7 * 3 && peak.fires > 10);
         let finding = stands_out.map(|peak| (format!("{} executions", peak.fires), zone.day(peak.at).text));

@@ -5,6 +5,7 @@ mod executions;
 mod features;
 mod lists;
 mod settings;
+mod sizes;
 
 use actix_web::http::Method;
 use escapement_domain::codec::{Since, VERSION};

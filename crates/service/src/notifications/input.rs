@@ -34,7 +34,7 @@ const LISTED_MAX: usize = 100;
 /// Maximum length of a string in a channel, in bytes.
 const TEXT_BYTES_MAX: usize = 4_096;
 /// Maximum escalation steps.
-const ESCALATIONS_MAX: usize = 5;
+pub const ESCALATIONS_MAX: usize = 5;
 /// Maximum value of `after_failures`.
 const FAILURES_MAX: u32 = 1_000;
 

@@ -18,7 +18,7 @@ pub(super) const OVERDUE: &str = "TaskOverdue";
 /// A destination of a notification does not accept messages.
 pub(super) const DESTINATION_FAILING: &str = "DestinationFailing";
 /// Event types that are recorded in the cluster's log instead of a tenant's.
-const CLUSTER_EVENTS: [&str; 6] =
+pub const CLUSTER_EVENTS: [&str; 6] =
     ["TokensRefused", "TokenKeysChanged", "MasterKeyRotated", "NodeAdded", "NodePromoted", "NodeRemoved"];
 
 /// A step of a workflow waits for a person.

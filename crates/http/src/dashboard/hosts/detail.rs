@@ -14,10 +14,10 @@ use escapement_service::agents::input::agent_labels;
 use serde::Deserialize;
 
 use super::{HostRow, pairs};
-use crate::dashboard::artifacts::paging::ROWS_MAX;
 use crate::dashboard::confirm::Confirmation;
 use crate::dashboard::formatting::counted;
 use crate::dashboard::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use crate::dashboard::paging::ROWS_MAX;
 use crate::problem::Problem;
 
 #[derive(Template)]
@@ -134,7 +134,8 @@ pub(in crate::dashboard) async fn confirm_revocation(visitor: Visitor) -> Page {
     Ok(visitor.show(&Confirmation {
         frame: Frame::new("Hosts", format!("Revoke the agent {}?", view.name), &visitor),
         consequence: format!(
-            "It kills its jobs and exits, and needs a token to join again. {running} running on it."
+            "It kills its jobs and exits, and needs a token to join again. {running} running on it. \
+             An attempt counts as running until it is declared lost."
         ),
         items: Vec::new(),
         button: "Revoke agent",

@@ -9,9 +9,9 @@ use escapement_security::Permission;
 use escapement_service::monitors::{MonitorQuery, MonitorView, OVERVIEW_MONITORS_MAX};
 use escapement_service::{Caller, Consistency};
 
-use crate::dashboard::artifacts::paging::{ROWS_MAX, first_row, fitted};
 use crate::dashboard::formatting::{DisplayTime, StatusIcon, counted};
 use crate::dashboard::frame::{Frame, Page, Visitor, encoded};
+use crate::dashboard::paging::{ROWS_MAX, first_row, fitted};
 
 #[derive(Template)]
 #[template(path = "monitors.html", config = "src/dashboard/askama.toml")]

@@ -12,9 +12,9 @@ use escapement_domain::workflow::WorkflowEvent;
 use escapement_service::read_models::{AttemptWorker, ExecutionRow, StreamPage};
 use escapement_service::{Caller, Consistency, Service, ServiceError};
 
-use super::shortened;
 use crate::dashboard::formatting::{DisplayTime, format_duration};
 use crate::dashboard::frame::Visitor;
+use crate::dashboard::paging::{LIST_BYTES_MAX, Pager, cut_text, html_bytes};
 
 /// Events read at each end of an execution.
 const EVENTS_MAX: usize = 512;
@@ -41,6 +41,8 @@ pub(super) struct ExecutionHistory {
     pub(super) is_abridged: bool,
     /// Whether some of the task's events during the execution were not read.
     pub(super) is_partial: bool,
+    /// The position in the unabridged history.
+    pub(super) pager: Option<Pager>,
 }
 
 impl ExecutionHistory {
@@ -52,14 +54,23 @@ impl ExecutionHistory {
         let mut history = Self { is_partial, ..Self::default() };
         let mut add = |instant, heading: String, detail: String| {
             let mut detail = visitor.zone.localize(&detail);
-            history.is_abridged |= !is_full && shortened(&mut detail, DETAIL_BYTES_MAX);
+            history.is_abridged |= !is_full && cut_text(&mut detail, DETAIL_BYTES_MAX);
             history.entries.push(HistoryEntry { instant, at: visitor.zone.clock(instant), heading, detail });
         };
         add_start(row, &records, &mut add);
         add_user_actions(row, &records, &mut add);
         add_attempts(row, &mut add);
         history.entries.sort_by_key(|entry| entry.instant);
-        if !is_full && history.entries.len() > ENTRIES_MAX {
+        if is_full {
+            let bytes = |entry: &HistoryEntry| html_bytes(&entry.detail);
+            history.pager = Some(Pager::cut_to_bytes(
+                visitor,
+                "history",
+                &mut history.entries,
+                LIST_BYTES_MAX / 2,
+                bytes,
+            ));
+        } else if history.entries.len() > ENTRIES_MAX {
             history.entries.drain(1..=history.entries.len() - ENTRIES_MAX);
             history.is_abridged = true;
         }

@@ -26,6 +26,8 @@ const LINE_MARKUP_BYTES: usize = 180;
 const CANDIDATES_MAX: usize = WINDOW_BYTES_MAX / LINE_MARKUP_BYTES + 1;
 /// Lines shown before a linked line.
 const CONTEXT_LINES: usize = 30;
+/// Attempts on each side of the shown one that have a tab, besides the first and the last.
+const NEARBY_ATTEMPTS: u32 = 4;
 const SEARCH_CHARACTERS_MAX: usize = 200;
 
 /// Where a window lies.
@@ -83,7 +85,9 @@ pub(super) struct LogView {
     /// That path with the attempt and the search, to which links append a position.
     pub(super) address: String,
     pub(super) attempt: u32,
+    /// The attempts that have a tab.
     pub(super) attempts: Vec<u32>,
+    pub(super) attempt_count: usize,
     pub(super) search: String,
     pub(super) lines: VecDeque<NumberedLine>,
     /// The number of the linked line, or 0.
@@ -162,6 +166,18 @@ impl NearbyLines {
     }
 }
 
+/// The end of the output of an execution's last attempt.
+pub(in crate::dashboard) async fn last_lines(
+    visitor: &Visitor,
+    row: &ExecutionRow,
+    count: usize,
+) -> Result<Vec<OutputLine>, ServiceError> {
+    let reader = LogReader::new(visitor, row, row.attempt, usize::MAX);
+    let lines = NearbyLines::read(reader, usize::MAX, "").await?.before;
+    let skipped = lines.len().saturating_sub(count);
+    Ok(lines.into_iter().skip(skipped).map(|(_, line)| line).collect())
+}
+
 impl LogView {
     pub(super) async fn of(
         visitor: &Visitor,
@@ -193,11 +209,14 @@ impl LogView {
         } else {
             String::new()
         };
+        let has_tab =
+            |number: &u32| [1, row.attempt].contains(number) || number.abs_diff(attempt) <= NEARBY_ATTEMPTS;
         Ok(Self {
             page,
             address,
             attempt,
-            attempts: row.attempts.iter().map(|it| it.number).collect(),
+            attempts: row.attempts.iter().map(|it| it.number).filter(has_tab).collect(),
+            attempt_count: row.attempts.len(),
             search: request.search.clone(),
             lines,
             linked,
@@ -207,6 +226,23 @@ impl LogView {
             opens_at_end: matches!(anchor, WindowAnchor::To(_)) || linked > last,
             is_live: outcome == Some(None) && !request.is_search(),
         })
+    }
+
+    /// Halves the window, keeping the line at which it opens. Returns false if it is too small for that.
+    pub(super) fn shrink(&mut self) -> bool {
+        let kept = self.lines.len().div_ceil(2);
+        if kept < 2 {
+            return false;
+        }
+        let dropped = self.lines.len() - kept;
+        let start = match self.lines.iter().position(|line| line.number == self.linked) {
+            Some(place) => place.saturating_sub(kept / 2).min(dropped),
+            None if self.opens_at_end => dropped,
+            None => 0,
+        };
+        self.earlier = self.lines.drain(..start).next_back().map(|line| line.number).or(self.earlier);
+        self.later = self.lines.drain(kept..).next().map(|line| line.number).or(self.later);
+        true
     }
 
     /// Whether the attempt has no output and none is expected.

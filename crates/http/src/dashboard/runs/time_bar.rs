@@ -12,6 +12,8 @@ use crate::dashboard::frame::{PageError, Visitor};
 const DURATION_SAMPLES: usize = 20;
 /// The space that a label needs, in per cent of the bar.
 const LABEL_PERCENT: f64 = 24.0;
+/// Earlier attempts are drawn as one segment.
+const ATTEMPTS_DRAWN_MAX: usize = 18;
 /// Keeps a short attempt visible.
 const SEGMENT_PERCENT_MIN: f64 = 0.3;
 
@@ -79,7 +81,12 @@ impl TimeBar {
         };
         let mut labels: Vec<(f64, String)> = Vec::new();
         let mut idle_since = start;
-        for attempt in &row.attempts {
+        let (merged, drawn) = row.attempts.split_at(row.attempts.len().saturating_sub(ATTEMPTS_DRAWN_MAX));
+        if let Some(last) = merged.last() {
+            idle_since = last.finished_at.unwrap_or(reached);
+            add("m-off", start, idle_since, &format!("attempts up to {}", last.number));
+        }
+        for attempt in drawn {
             add("m-wait", idle_since, attempt.started_at, "waited");
             idle_since = attempt.finished_at.unwrap_or(reached);
             let class = match attempt.outcome {

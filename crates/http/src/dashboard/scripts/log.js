@@ -211,7 +211,7 @@ document.addEventListener("selectionchange", () => {
   selected = isInLog ? [anchorNode, anchorOffset, focusNode, focusOffset] : undefined;
 });
 
-/** A renewal moves the viewer's element, which loses its selection and its offset. @param {LogViewer} kept */
+/** A renewal may move the viewer's element, which loses its selection and its offset. @param {LogViewer} kept */
 function restore(kept) {
   kept.box.scrollLeft = kept.scrollLeft;
   if (selected?.[0].isConnected && selected[2].isConnected) getSelection()?.setBaseAndExtent(...selected);

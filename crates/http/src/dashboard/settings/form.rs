@@ -10,6 +10,9 @@ use serde_json::{Map, Value, json};
 use super::invalid;
 use crate::problem::Problem;
 
+/// A calendar can have an error in each of thousands of lines.
+const ERRORS_SHOWN_MAX: usize = 20;
+
 /// How a field is entered, and which JSON value it yields.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Control {
@@ -61,7 +64,7 @@ impl Field {
     /// The field for a setting's name.
     pub(super) fn setting_name() -> Self {
         Self::new(Control::Text, "name", "Name")
-            .hint("Letters, digits, `-`, `_` and `.`")
+            .hint("Letters, digits, hyphens, underscores and dots.")
             .required()
             .identity()
     }
@@ -280,7 +283,10 @@ impl Form {
         if problem.errors().is_empty() {
             self.errors.push(problem.detail().into());
         }
-        for error in problem.errors() {
+        if problem.errors().len() > ERRORS_SHOWN_MAX {
+            self.errors.push(format!("Only the first {ERRORS_SHOWN_MAX} errors are shown."));
+        }
+        for error in problem.errors().iter().take(ERRORS_SHOWN_MAX) {
             let field = self.applicable_fields().find(|field| is_within(&error.pointer, &field.pointer));
             match field {
                 Some(field) => field.errors.push(error.detail.clone()),

@@ -1,34 +1,14 @@
-//! The list of a kind of setting, and its division into pages.
+//! The list of a kind of setting.
 
 use askama::Template;
 
 use super::Kind;
 use crate::dashboard::formatting::{DisplayTime, counted};
 use crate::dashboard::frame::{Frame, Page, Visitor};
+use crate::dashboard::paging::{LIST_BYTES_MAX, Pager, html_bytes};
 
-/// The rows on one page.
-pub(in crate::dashboard) const ROWS_MAX: usize = 50;
 /// Longer cells are cut off.
 const CELL_CHARACTERS_MAX: usize = 300;
-
-/// The position in a list, counted from 1.
-pub(in crate::dashboard) struct Pager {
-    pub(in crate::dashboard) page: usize,
-    pub(in crate::dashboard) pages: usize,
-}
-
-impl Pager {
-    /// Keeps the rows of the requested page.
-    pub(in crate::dashboard) fn cut<T>(visitor: &Visitor, rows: &mut Vec<T>, size: usize) -> Self {
-        let pages = rows.len().div_ceil(size).max(1);
-        let wanted =
-            visitor.call.parameters().ok().and_then(|mut query| query.text("page")?.parse::<usize>().ok());
-        let page = wanted.unwrap_or(1).clamp(1, pages);
-        rows.truncate(page * size);
-        rows.drain(..(page - 1) * size);
-        Self { page, pages }
-    }
-}
 
 pub(super) struct Cell {
     heading: &'static str,
@@ -76,20 +56,23 @@ pub(super) fn show<T>(
     visitor: &Visitor,
     kind: Kind,
     may_manage: bool,
-    mut items: Vec<T>,
+    items: Vec<T>,
     row: impl Fn(T) -> Row,
 ) -> Page {
     let plural = format!("{}s", kind.noun);
     let headline =
         if items.is_empty() { format!("No {plural}") } else { counted(items.len(), kind.noun, &plural) };
-    let pager = Pager::cut(visitor, &mut items, ROWS_MAX);
+    let mut rows: Vec<Row> = items.into_iter().map(row).collect();
+    let pager = Pager::cut_to_bytes(visitor, "page", &mut rows, LIST_BYTES_MAX, |row| {
+        5 * row.name.len() + row.cells.iter().map(|cell| html_bytes(&cell.text)).sum::<usize>()
+    });
     Ok(visitor.show(&ListPage {
         frame: Frame::new(kind.screen, kind.screen, visitor),
         notice: kind.notice(visitor),
         kind,
         headline,
         may_manage,
-        rows: items.into_iter().map(row).collect(),
+        rows,
         pager,
     }))
 }

@@ -12,12 +12,15 @@ pub(super) mod hooks;
 pub(super) mod listing;
 pub(super) mod notifications;
 pub(super) mod secrets;
+mod submitted;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use askama::Template;
 use escapement_documents::tasks::check_name;
+use escapement_domain::task::definition::Definition;
 use escapement_formats::json::{self, Node, ValidationError};
+use escapement_service::TaskFilter;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -27,6 +30,10 @@ use super::frame::{Frame, Page, Visitor, see_other};
 use crate::problem::Problem;
 
 const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+/// The tasks that are searched for uses of a setting before it is deleted, and those that are named.
+const TASKS_SEARCHED_MAX: usize = 1_000;
+const TASKS_NAMED_MAX: usize = 20;
 
 type Submission = web::Form<Vec<(String, String)>>;
 
@@ -84,6 +91,8 @@ pub(super) struct Outcome {
 /// A kind of setting.
 pub(super) trait Setting {
     const KIND: Kind;
+    /// Whether a task uses the setting of this name, for a kind that can be deleted nevertheless.
+    const IS_USED_BY: Option<fn(&Definition, &str) -> bool> = None;
 
     /// The empty form. It must have a field for everything that the API's document can hold.
     fn sections(visitor: &Visitor) -> Vec<Section>;
@@ -114,6 +123,8 @@ struct FormPage {
     kind: Kind,
     form: Form,
     edited: Option<Edited>,
+    /// Identifies this copy of a form that issues a credential.
+    form_id: Option<String>,
 }
 
 /// The stored setting behind a form.
@@ -127,7 +138,8 @@ struct Edited {
 impl FormPage {
     fn empty<S: Setting>(visitor: &Visitor) -> Self {
         let frame = Frame::new(S::KIND.screen, format!("New {}", S::KIND.noun), visitor);
-        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None }
+        let form_id = S::KIND.is_credential.then(|| visitor.caller.correlation_id.to_string());
+        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None, form_id }
     }
 
     fn filled<S: Setting>(visitor: &Visitor, name: &str, stored: &Value) -> Self {
@@ -139,7 +151,7 @@ impl FormPage {
             revision: form.revision(&stored["version"]),
             url: stored["url"].as_str().map(str::to_owned),
         };
-        Self { frame, kind: S::KIND, form, edited: Some(edited) }
+        Self { frame, kind: S::KIND, form, edited: Some(edited), form_id: None }
     }
 
     fn action(&self) -> String {
@@ -183,7 +195,12 @@ pub(super) async fn new<S: Setting>(visitor: Visitor) -> Page {
 pub(super) async fn create<S: Setting>(visitor: Visitor, submission: Submission) -> Page {
     let mut page = FormPage::empty::<S>(&visitor);
     page.form.enter(&submission);
-    let saved = save_new::<S>(&visitor, &page.form).await;
+    let saved = match submission.iter().find(|(field, _)| field == "form_id") {
+        Some((_, id)) if !submitted::record(visitor.caller.tenant(), id) => {
+            Err(invalid("", "This form was already submitted. Submit it again only to create another one."))
+        }
+        _ => save_new::<S>(&visitor, &page.form).await,
+    };
     Ok(page.respond(&visitor, saved))
 }
 
@@ -233,15 +250,38 @@ pub(super) async fn confirm_delete<S: Setting>(visitor: Visitor) -> Page {
         let outcome = Outcome { message, values: Vec::new() };
         return Ok(visitor.show(&OutcomePage::new(&visitor, kind, "is in use", outcome)));
     }
+    let (usage, items) = dependent_tasks::<S>(&visitor, &name).await.unwrap_or_default();
     Ok(visitor.show(&Confirmation {
         frame: Frame::new(kind.screen, format!("{} the {} {name}?", kind.removal(), kind.noun), &visitor),
-        consequence: S::consequence(&visitor, &name),
-        items: Vec::new(),
+        consequence: S::consequence(&visitor, &name) + usage.as_str(),
+        items,
         button: kind.removal(),
         action: format!("{}/delete", kind.path(&name)),
         fields: Vec::new(),
         back: kind.list.into(),
     }))
+}
+
+/// Sentences about the tasks that use a setting, and their names; `None` if the user may not list tasks.
+async fn dependent_tasks<S: Setting>(visitor: &Visitor, name: &str) -> Option<(String, Vec<String>)> {
+    let is_used_by = S::IS_USED_BY?;
+    let found = visitor
+        .call
+        .service
+        .task_service()
+        .tasks(&visitor.caller, &TaskFilter::default(), None, TASKS_SEARCHED_MAX)
+        .await
+        .ok()?;
+    let users: Vec<_> = found.items.iter().filter(|task| is_used_by(&task.definition, name)).collect();
+    let scope = found
+        .next
+        .map(|_| format!(" Only the oldest {TASKS_SEARCHED_MAX} tasks were searched."))
+        .unwrap_or_default();
+    let usage = format!(
+        "{scope} {} to it by name.",
+        super::formatting::counted(users.len(), "task refers", "tasks refer")
+    );
+    Some((usage, users.iter().take(TASKS_NAMED_MAX).map(|task| task.definition.name.clone()).collect()))
 }
 
 pub(super) async fn delete<S: Setting>(visitor: Visitor) -> Page {

@@ -1,13 +1,13 @@
 //! The form of a notification, with its channel and escalation steps.
 
-use escapement_domain::task::definition::Kind as TaskKind;
+use escapement_domain::task::definition::{Definition, Kind as TaskKind};
 use escapement_domain::words::Words as _;
 use escapement_formats::json::ValidationError;
 use escapement_responses::notifications::Notification;
 use escapement_security::Permission;
 use escapement_service::hooks::input::MASK;
-use escapement_service::notifications::EVENTS;
-use escapement_service::notifications::input::notification;
+use escapement_service::notifications::input::{ESCALATIONS_MAX, notification};
+use escapement_service::notifications::{CLUSTER_EVENTS, EVENTS};
 use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Credential, Flag, Labels, Lines, Number, Select, Text};
@@ -16,11 +16,6 @@ use super::{Change, Kind, Outcome, Setting, invalid, parse};
 use crate::dashboard::frame::Visitor;
 use crate::problem::Problem;
 
-/// As many steps as the API accepts.
-const ESCALATIONS_MAX: usize = 5;
-/// The events that only a cluster administrator may choose.
-const CLUSTER_EVENTS: [&str; 6] =
-    ["TokensRefused", "TokenKeysChanged", "MasterKeyRotated", "NodeAdded", "NodePromoted", "NodeRemoved"];
 const CHANNELS: [(&str, &str); 8] = [
     ("email", "Email"),
     ("slack", "Slack"),
@@ -45,6 +40,8 @@ impl Setting for Notifications {
                  recoveries and alerts of all tasks.",
         is_credential: false,
     };
+    const IS_USED_BY: Option<fn(&Definition, &str) -> bool> =
+        Some(|task, name| task.notify.iter().any(|other| other == name));
 
     fn sections(visitor: &Visitor) -> Vec<Section> {
         let sees_cluster = visitor.caller.may(Permission::AuditAllTenants).is_ok();
@@ -168,12 +165,17 @@ fn collect_steps(change: &mut Change<'_>) -> Result<Vec<usize>, Problem> {
     for slot in 0..ESCALATIONS_MAX {
         let step = &change.document["escalate"][slot.to_string()];
         let Some(channel) = step.get("channel") else { continue };
-        // The service tells masked channels of one type apart by position, so a step that moves up could
-        // get the credential of another.
-        let holders = stored["escalate"].as_array().into_iter().flatten().chain([stored]);
-        let alike = holders.filter(|holder| holder["channel"]["type"] == channel["type"]).count();
-        if slot != steps.len() && alike > 1 && channel.to_string().contains(MASK) {
-            let detail = "an earlier step was removed: enter this step's credential again in place of `***`";
+        // The service tells masked channels of one type apart by order and delay. Once one of them is gone, a
+        // step that changes either could get its credential.
+        let is_alike = |holder: &&Value| {
+            holder["channel"]["type"] == channel["type"] && holder["channel"].to_string().contains(MASK)
+        };
+        let before = stored["escalate"].as_array().into_iter().flatten().chain([stored]).filter(is_alike);
+        let sent = change.document["escalate"].as_object().into_iter().flat_map(|steps| steps.values());
+        let is_one_gone = sent.chain([&change.document]).filter(is_alike).count() < before.count();
+        let has_moved = slot != steps.len() || step["after"] != stored["escalate"][slot]["after"];
+        if is_one_gone && has_moved && is_alike(&step) {
+            let detail = "a similar step was removed or replaced: enter this step's credential again";
             return Err(invalid(&format!("/escalate/{slot}/channel/type"), detail));
         }
         slots.push(slot);

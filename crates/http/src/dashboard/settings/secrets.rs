@@ -1,5 +1,7 @@
 //! The list of secrets and their form.
 
+use escapement_audit::definition_json;
+use escapement_domain::task::definition::Definition;
 use escapement_responses::access::Secret;
 use escapement_service::access::input::secret_change;
 use serde_json::{Value, json};
@@ -23,6 +25,9 @@ impl Setting for Secrets {
                  value is encrypted, and is never shown again.",
         is_credential: false,
     };
+    const IS_USED_BY: Option<fn(&Definition, &str) -> bool> = Some(|task, name| {
+        escapement_security::secrets_named(&definition_json(task)["action"].to_string()).contains(&name)
+    });
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {
         let value = Field::new(Control::Secret, "value", "Value")

@@ -243,7 +243,12 @@ const RETRY: &[Field] = &[
 const FAILURE_OPTIONS: &[Field] = &[
     field("delivery", Choice("at_least_once at_most_once"), "If a worker is lost, run", ""),
     field("execution_timeout", Text, "Execution timeout", "For all attempts together"),
-    field("queue_timeout", Text, "Queue timeout", "The longest wait for a worker"),
+    field(
+        "queue_timeout",
+        Text,
+        "Queue timeout",
+        "The longest wait for a worker, or a monitor's grace period",
+    ),
     field("lost_after", Text, "Lost after", "Time without contact. Default on hosts: `10m`"),
     field("pause_after_failures", Number, "Pause after failures", "Consecutive failed executions"),
     field("circuit_breaker.failure_threshold", Number, "Circuit breaker opens after", "Consecutive failures"),

@@ -170,6 +170,7 @@ impl Layout {
             }
             layout.errors.push(placed);
         }
+        layout.errors.sort_by_key(|error| error.line);
         layout
     }
 

@@ -70,16 +70,20 @@ impl Draft {
         }
     }
 
-    /// Renames or removes a step, also in the `needs` of the others.
+    /// Renames or removes a step, also in the `needs` of the others. They inherit the `needs` of a removed step.
     pub(super) fn move_step(&mut self, old: &str, new: Option<&str>) {
         let Some(steps) = self.document.get_mut("steps").and_then(Value::as_object_mut) else { return };
+        let inherited = steps.get(old).and_then(|step| step["needs"].as_array()).cloned().unwrap_or_default();
         if let (Some(step), Some(new)) = (steps.remove(old), new) {
             steps.insert(new.into(), step);
         }
         for needs in steps.values_mut().filter_map(|step| step.get_mut("needs")) {
             match (new, needs) {
                 (Some(new), needs) => replace_item(needs, old, new),
-                (None, Value::Array(needs)) => needs.retain(|need| need != old),
+                (None, Value::Array(needs)) if needs.iter().any(|need| need == old) => {
+                    needs.retain(|need| need != old && !inherited.contains(need));
+                    needs.extend_from_slice(&inherited);
+                }
                 _ => {}
             }
         }

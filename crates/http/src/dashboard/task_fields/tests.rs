@@ -102,3 +102,9 @@ fn steps_are_added_renamed_and_removed() {
     let added = edit(first().navigate("add:"), &[("step.work", "ls")]);
     assert_eq!(added.document["steps"]["step3"]["action"]["shell"], "ls");
 }
+
+#[test]
+fn removing_a_step_keeps_the_order_of_the_others() {
+    let task = draft(json!({ "steps": { "a": {}, "b": { "needs": ["a"] }, "c": { "needs": ["b"] } } }));
+    assert_eq!(task.navigate("open:b").navigate("remove:").document["steps"]["c"]["needs"], json!(["a"]));
+}

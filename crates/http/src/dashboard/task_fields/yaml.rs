@@ -14,7 +14,10 @@ const RESERVED_WORDS: [&str; 10] =
 pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
     let mut parsed = yaml::parse(text).map_err(|error| {
         let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
-        let mut detail = error.without_snippet().to_string();
+        let mut detail = error
+            .without_snippet()
+            .to_string()
+            .replace(", set DuplicateKeyPolicy in Options if acceptable", "");
         if detail.contains("unknown anchor") {
             detail.push_str("; put a value that begins with `*` in quotes");
         }

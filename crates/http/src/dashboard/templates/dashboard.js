@@ -18,6 +18,34 @@ if (zone && zone !== "UTC" && !/(^|; )zone=/.test(document.cookie)) {
   if (document.cookie.includes("zone=")) location.reload();
 }
 
+// Reloading the result of a form must not submit it again, perhaps to another node.
+const reload = document.querySelector("[data-reload]")?.getAttribute("data-reload");
+if (reload) history.replaceState(null, "", reload);
+
+/**
+ * Gives `old` the children of `fresh`. Kept elements and their ancestors stay attached, because detaching them loses the focus and the selection.
+ * @param {Element} old @param {Element} fresh @param {[Element, Element][]} kept each kept element with its fresh counterpart
+ */
+function replaceAround(old, fresh, kept) {
+  const unvisited = [...old.childNodes];
+  for (const child of Array.from(fresh.childNodes)) {
+    const inside = kept.filter(([, counterpart]) => child.contains(counterpart));
+    const place = unvisited.findIndex((node) => node.nodeName === child.nodeName &&
+      inside.some(([element, counterpart]) => node.contains(element) && (node === element) === (child === counterpart)));
+    const staying = unvisited[place];
+    if (!(staying instanceof Element && child instanceof Element)) {
+      old.insertBefore(child, unvisited[0] ?? null);
+      continue;
+    }
+    unvisited.splice(0, place + 1).slice(0, -1).forEach((node) => node.remove());
+    if (inside.some(([element]) => element === staying)) continue;
+    staying.getAttributeNames().filter((name) => !child.hasAttribute(name)).forEach((name) => staying.removeAttribute(name));
+    for (const { name, value } of child.attributes) staying.setAttribute(name, value);
+    replaceAround(staying, child, inside);
+  }
+  unvisited.forEach((node) => node.remove());
+}
+
 let isAsking = false;
 let isStale = false;
 
@@ -36,8 +64,10 @@ async function renew() {
         const opened = [...old.querySelectorAll("details[id][open]")].map(({ id }) => id);
         const places = [...old.querySelectorAll(".log")].map((log) => log.scrollTop + log.clientHeight >= log.scrollHeight - 4 ? Infinity : log.scrollTop);
         const offsets = [...old.querySelectorAll(".scroll")].map((graph) => graph.scrollLeft);
-        old.querySelectorAll("[id][data-keep]").forEach((kept) => page.getElementById(kept.id)?.replaceWith(kept));
-        old.replaceChildren(...fresh.childNodes);
+        const kept = [...old.querySelectorAll("[id][data-keep]")].map((element) => [element, page.getElementById(element.id)]).filter(([, counterpart]) => counterpart);
+        replaceAround(old, fresh, kept);
+        // An element whose place on the page has changed must move.
+        kept.filter(([element]) => !element.isConnected).forEach(([element, counterpart]) => counterpart.replaceWith(element));
         opened.forEach((id) => document.getElementById(id)?.setAttribute("open", ""));
         old.querySelectorAll(".scroll").forEach((graph, place) => { graph.scrollLeft = offsets[place] ?? 0; });
         old.querySelectorAll(".log").forEach((log, place) => { log.scrollTop = Math.min(places[place] ?? 0, log.scrollHeight); });

@@ -84,3 +84,40 @@ async fn a_task_is_duplicated_and_deleted_after_confirmation() {
     );
     assert_eq!(api.get(&resource).await.status, 404);
 }
+
+#[actix_web::test]
+async fn a_conflicting_edit_is_saved_after_a_review() {
+    let api = Api::start();
+    let path = format!("/tasks/{}/edit", text(&api.create(manual("a")).await, "id"));
+    let save = async |timeout: &str, version: &str| {
+        submit(&api, &path, Role::Admin, &[("timeout", timeout), ("version", version)]).await
+    };
+    save("7m", "1").await;
+    let conflict = save("8m", "1").await;
+    assert!(conflict.status == 422 && conflict.text.contains("<del>7m</del>"), "{}", conflict.text);
+    assert_eq!(save("8m", &hidden(&conflict.text, "version")).await.status, 303);
+}
+
+#[actix_web::test]
+async fn the_messages_of_the_form_suit_the_dashboard() {
+    let api = Api::start();
+    api.create(manual("a")).await;
+    let send = async |rest: &str, then: &str| {
+        let yaml = format!(
+            "name: a\ntrigger: {{type: interval, every: 1h}}\naction: {{type: queue, queue: q}}\n{rest}"
+        );
+        submit(&api, "/tasks/new", Role::Admin, &[("yaml", &yaml), ("then", then)]).await.text
+    };
+    assert!(send("", "preview").await.contains("Another task is named"));
+    assert!(send("calendars: [nope]", "create").await.contains("under Settings, Calendars"));
+    assert!(!send("name: b", "create").await.contains("DuplicateKeyPolicy"));
+    let page = send("priority: 99\ntimeout: soon", "create").await;
+    assert!(page.find("Line 4").expect("an error") < page.find("Line 5").expect("an error"));
+}
+
+#[actix_web::test]
+async fn an_edit_is_not_shown_as_the_start_of_a_pause() {
+    let api = Api::start();
+    let id = text(&api.create(with(interval("a", "1h"), json!({ "state": "paused" }))).await, "id");
+    assert!(get_page(&api, &format!("/tasks/{id}"), Role::Viewer).await.text.contains("paused: resume it"));
+}

@@ -233,3 +233,26 @@ async fn a_large_workflow_is_shown_in_pages() {
     let page = page_with(&api, &path, Viewer, &[">s299<", "Steps 161 to 200"]).await;
     assert!(page.len() < 100_000 && !page.contains(">s100<"), "{page}");
 }
+
+#[actix_web::test]
+async fn a_run_that_needs_approval_is_listed_as_waiting() {
+    let api = start();
+    let action = json!({ "type": "workflow", "steps": { "gate": { "approval": {} } } });
+    let task = text(&api.create(with(manual("release"), json!({ "action": action }))).await, "id");
+    let run = api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202);
+    for path in ["/executions", "/executions?status=waiting"] {
+        page_with(&api, path, Viewer, &[" Waiting</td>"]).await;
+    }
+    page_with(&api, "/executions?status=running", Viewer, &["No executions"]).await;
+    page_with(&api, &format!("/executions/{}", text(&run, "id")), Viewer, &["<b>Waiting</b>"]).await;
+}
+
+#[actix_web::test]
+async fn a_new_monitor_needs_only_a_name() {
+    let api = start();
+    page_with(&api, "/monitors", Admin, &["/tasks/new?monitor"]).await;
+    let form = get_page(&api, "/tasks/new?monitor", Admin).await.text;
+    let draft = between(&form, "name=\"definition\" value=\"", "\"").expect("a draft").replace("&#34;", "\"");
+    submit(&api, "/tasks/new", Admin, &[("definition", &draft), ("name", "backup")]).await;
+    page_with(&api, "/monitors", Viewer, &[">backup<"]).await;
+}

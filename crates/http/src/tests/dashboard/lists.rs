@@ -106,7 +106,8 @@ async fn a_task_is_marked_once_its_queue_has_gone_unserved() {
     run(&api, &id).await;
     assert!(!page(&api, "/tasks").await.contains("Stuck"));
     api.node.advance(11_000);
-    for path in ["/tasks".to_owned(), format!("/tasks/{id}")] {
+    assert!(!page(&api, "/limits").await.contains("Nothing is blocking work"));
+    for path in ["/tasks".to_owned(), "/limits".into(), format!("/tasks/{id}")] {
         assert!(
             page(&api, &path).await.contains("no worker is leasing from the queue <code>gpu</code>"),
             "{path}"
@@ -195,4 +196,35 @@ async fn the_home_page_starts_at_the_range_with_data_and_counts_old_failures() {
     }
     let hour = page(&api, "/?range=1h").await;
     assert!(hour.contains("aria-current=\"true\">Hour") && !hour.contains("10 executions"), "{hour}");
+}
+
+#[actix_web::test]
+async fn a_rejected_pause_keeps_its_input() {
+    let api = start();
+    let path = format!("/tasks/{}/pause", create(&api, "a").await);
+    let page = submit(&api, &path, Role::Admin, &[("until", "2001-01-01T10:00"), ("reason", "moving")]).await;
+    for part in ["value=\"2001-01-01T10:00\"", "value=\"moving\"", "id=\"until-note\""] {
+        assert!(page.status == 422 && page.text.contains(part), "{part}: {}", page.text);
+    }
+}
+
+#[actix_web::test]
+async fn the_home_page_shows_the_end_of_a_long_log() {
+    let api = start();
+    let mut lines = vec!["fine"; 20_000];
+    lines.extend([&*"<".repeat(30_000).leak(), "disk full"]);
+    api.node.outputs.lines.lock().insert(1, lines);
+    api.node.fail(run(&api, &create(&api, "a").await).await);
+    let home = page(&api, "/").await;
+    assert!(home.contains("disk full") && home.len() < 100_000, "{home}");
+}
+
+#[actix_web::test]
+async fn the_success_rate_counts_only_decided_executions() {
+    let api = start();
+    api.node.succeed(run(&api, &create(&api, "a").await).await);
+    run(&api, &create(&api, "b").await).await;
+    api.node.advance(1_000);
+    let report = page(&api, "/report?range=1d").await;
+    assert!(report.contains("% of 1 execution succeeded"), "{report}");
 }

@@ -5,7 +5,7 @@ use escapement_security::Role;
 use serde_json::{Value, json};
 
 use super::{get_page, submit};
-use crate::tests::{Api, ApiRequest, Reply};
+use crate::tests::{Api, ApiRequest, Reply, manual, with};
 
 /// Submits fields that are written as an unencoded query.
 async fn post(api: &Api, path: &str, fields: &str) -> Reply {
@@ -186,4 +186,35 @@ async fn a_long_list_is_divided_into_pages() {
     let second = get_page(&api, "/settings/calendars?page=2", Role::Viewer).await.text;
     assert!(first.contains(">c49<") && !first.contains(">c50<") && first.contains("?page=2"));
     assert!(second.contains(">c50<") && !second.contains(">c49<"));
+}
+
+#[actix_web::test]
+async fn reloading_a_new_agent_token_does_not_issue_another() {
+    let api = Api::start_with(None);
+    let mut form = get_page(&api, "/settings/agent-tokens/new", Role::Admin).await.text;
+    for count in 1..=2 {
+        let fields = format!("form_id={}", between(&form, "name=\"form_id\" value=\"", "\"").expect("an id"));
+        assert_eq!(post(&api, "agent-tokens/new", &fields).await.status, 200);
+        form = post(&api, "agent-tokens/new", &fields).await.text;
+        assert!(form.contains("already submitted"), "{form}");
+        assert_eq!(
+            api.get("/api/agent-tokens").await.expect(200)["items"].as_array().map(Vec::len),
+            Some(count)
+        );
+    }
+}
+
+#[actix_web::test]
+async fn deleting_a_secret_or_notification_names_the_tasks_that_use_it() {
+    let api = Api::start_with(None);
+    post(&api, "secrets/new", "name=db&value=hunter2").await;
+    put(&api, "notifications/ops", &json!({ "channel": { "type": "event", "event": "e" } })).await;
+    let action =
+        json!({ "type": "http", "url": "https://a.example/", "headers": { "X-Key": "{{secrets.db}}" } });
+    api.create(with(manual("nightly"), json!({ "action": action, "notify": ["ops"] }))).await;
+    api.create(manual("unrelated")).await;
+    for setting in ["secrets/db", "notifications/ops"] {
+        let page = get_page(&api, &format!("/settings/{setting}/delete"), Role::Admin).await.text;
+        assert!(page.contains("nightly") && !page.contains("unrelated"), "{page}");
+    }
 }
