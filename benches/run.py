@@ -72,7 +72,10 @@ RESOURCES = [
 REQUESTS = [
     "/",
     "/tasks",
+    "/tasks?show=failing",
     "/tasks/ID",
+    "/tasks/new",
+    "/executions",
     "/timeline?range=30d",
     "/report?range=30d",
     "/limits",
