@@ -232,7 +232,13 @@ impl AuditCommand {
                 check_proof(&proof, checkpoint.as_deref(), screen)
             }
             Self::Verify { tenant, checkpoint, source, .. } => {
-                let checkpoint = checkpoint.as_deref().map(read_checkpoint).transpose()?;
+                let mut checkpoint = checkpoint.as_deref().map(read_checkpoint).transpose()?;
+                // The checkpoint may be that of the cluster which the tenant came from.
+                if let Some((checkpoint, tenant)) = checkpoint.as_mut().zip(tenant.as_deref())
+                    && checkpoint.tenants.iter().any(|chain| chain.tenant == tenant)
+                {
+                    checkpoint.tenants.retain(|chain| chain.tenant == tenant);
+                }
                 source.verify(tenant.as_deref(), checkpoint.as_ref(), connection, screen)
             }
             Self::Checkpoint { tenant } => {

@@ -39,7 +39,7 @@ pub(super) enum FetchScope<'a> {
 }
 
 /// Downloads the events in the given scope. If the node prunes meanwhile, the download has a gap that looks like
-/// tampering, so it is repeated.
+/// tampering, so it is repeated. So is one that failed because a move renamed a hash chain.
 pub(super) async fn fetch(client: &Client, scope: FetchScope<'_>) -> Result<Archive, Failure> {
     let request = Request::get(["api", "audit", "chains"]).timeout(RESPONSE_TIMEOUT);
     let request = match scope {
@@ -54,7 +54,9 @@ pub(super) async fn fetch(client: &Client, scope: FetchScope<'_>) -> Result<Arch
         let after: Chains = client.fetch(&request).await?;
         let pruned = |chains: &Chains| chains.items.iter().map(|chain| chain.pruned_seq).sum::<u64>();
         attempts += 1;
-        if pruned(&before) == pruned(&after) {
+        let is_renamed = archive.is_err()
+            && before.items.iter().any(|old| after.items.iter().all(|new| new.tenant != old.tenant));
+        if pruned(&before) == pruned(&after) && !is_renamed {
             return archive;
         }
         if attempts == ATTEMPTS_MAX {

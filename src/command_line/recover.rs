@@ -105,6 +105,7 @@ fn missing_events(data: &Path, keys: Option<DataKeys>, remains: &Remains) -> Res
     let storage = Arc::new(storage.map_err(|error| unreadable(&error))?);
     let log = EventLog::at_rest(storage, Arc::new(DiskFiles::below(data).encrypted_with(keys)));
     let log = log.map_err(|error| unreadable(&error))?;
+    log.learn_arrivals(&state);
     let heads = (0..).map(TenantId).zip(state.tenants().iter().map(|tenant| tenant.head));
     Ok(log.missing(heads).iter().map(|missing| missing.replica.sequence - missing.local.sequence).sum())
 }

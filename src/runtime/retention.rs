@@ -2,7 +2,7 @@
 //!
 //! Each node prunes its own data in small batches, so that nothing is blocked for long.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Tenant;
+use escapement_domain::replica::{Replica, Tenant};
+use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_node::clock::SystemClock;
 
@@ -79,15 +80,21 @@ impl Retention {
     ) -> Result<Pruned, String> {
         let now = clock.now();
         let mut all = Pruned::default();
-        let holds = machine.read(|state| state.legal_holds().clone());
+        let (holds, moving) = machine.read(|state| (state.legal_holds().clone(), moving_chains(state)));
         let own = own_retentions(machine).await;
         all.executions += prune_tasks(&own, machine, projections, now).await?;
-        // Many attempts share one output file, so any legal hold keeps all output.
-        let output = if holds.is_empty() { span(self.output) } else { Span(i64::MAX.unsigned_abs()) };
+        // Many attempts share one output file, so any legal hold or move keeps all output.
+        let output = if holds.is_empty() && moving.is_empty() {
+            span(self.output)
+        } else {
+            Span(i64::MAX.unsigned_abs())
+        };
         loop {
             let pruned = projections
                 .prune(now, (span(self.executions), output), PRUNE_BATCH_SIZE, |tenant, task| {
-                    holds.covers_task(tenant, task) || own.contains_key(&(tenant, task))
+                    holds.covers_task(tenant, task)
+                        || moving.contains(&tenant)
+                        || own.contains_key(&(tenant, task))
                 })
                 .map_err(|error| error.to_string())?;
             all.executions += pruned.executions;
@@ -98,6 +105,11 @@ impl Retention {
             tokio::task::yield_now().await;
         }
     }
+}
+
+/// The hash chains that are being moved. Their tenants' legal holds and retention periods may be on the other shard.
+fn moving_chains(state: &Replica) -> BTreeSet<TenantId> {
+    (0..).map(TenantId).take(state.tenants().len()).filter(|tenant| state.is_moving(*tenant)).collect()
 }
 
 /// The `keep_executions` of the tasks that set it and have run.
@@ -121,7 +133,7 @@ async fn prune_tasks(
 ) -> Result<usize, String> {
     let mut removed = 0;
     for (&(tenant, task), keep) in own {
-        if !machine.read(|state| state.legal_holds().covers_task(tenant, task)) {
+        if !machine.read(|state| state.legal_holds().covers_task(tenant, task) || state.is_moving(tenant)) {
             removed += projections
                 .prune_task(tenant, task, now.minus(*keep))
                 .await
@@ -174,10 +186,13 @@ impl EventRetention {
             let before = machine.read(|state| {
                 let tenants = (0..).map(TenantId).zip(state.tenants());
                 let cutoff = |(number, tenant): (TenantId, &Tenant)| {
-                    Some((number, now.minus(span(self.0.of(&tenant.name)?))))
+                    let name = original_of(&tenant.name).unwrap_or(&tenant.name);
+                    Some((number, now.minus(span(self.0.of(name)?))))
                 };
                 // A task's events are stored among its tenant's, so a hold on it keeps them all.
-                let is_free = |(number, _): &(TenantId, &Tenant)| !state.legal_holds().has_any(*number);
+                let is_free = |(number, _): &(TenantId, &Tenant)| {
+                    !state.legal_holds().has_any(*number) && !state.is_moving(*number)
+                };
                 tenants.filter(is_free).filter_map(cutoff).collect()
             });
             match projections.prune_events(before).await {

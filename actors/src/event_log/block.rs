@@ -3,10 +3,12 @@
 //! Layout: a version byte, the hash of the preceding record, then for each record its length-prefixed header,
 //! its length-prefixed body, and its hash. Storing each hash lets verification identify the first modified
 //! record. Nodes exchange blocks in the same format.
+//!
+//! The header of a copied record is stored as it was hashed, after a prefix with its position in this cluster.
 
 use escapement_domain::codec::{self, CodecError};
 use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{self, Hash, Record, RecordHeader, event_in, link, version_of};
+use escapement_domain::record::{self, ChainHead, Hash, Record, RecordHeader, event_in, link, version_of};
 
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
@@ -18,6 +20,8 @@ const HASH_BYTES: usize = 32;
 /// Maximum size of a header, which holds user and request names. Generous, because only fetched data can
 /// exceed it.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
+/// The first byte of a copied record's prefix. A header starts with a varint, which never starts with this byte.
+const COPIED: u8 = 0xFF;
 
 /// Returns an empty block that follows the record with this hash.
 pub(crate) fn begin(previous: Hash) -> Vec<u8> {
@@ -31,12 +35,56 @@ pub(crate) fn begin(previous: Hash) -> Vec<u8> {
 pub(crate) fn put(record: &Record, block: &mut Vec<u8>) {
     let begin = block.len();
     block.extend_from_slice(&[0; 4]);
-    codec::encode_into(version_of(&record.body), &record.header, block);
+    put_header(&record.header, version_of(&record.body), block);
     let header_bytes = block.len() - begin - 4;
     block[begin..begin + 4].copy_from_slice(&length(header_bytes));
     block.extend_from_slice(&length(record.body.len()));
     block.extend_from_slice(&record.body);
     block.extend_from_slice(&record.hash.0);
+}
+
+fn put_header(header: &RecordHeader, version: u8, block: &mut Vec<u8>) {
+    let Some(origin) = &header.origin else { return codec::encode_into(version, header, block) };
+    block.extend_from_slice(&[COPIED, u8::from(origin.is_first)]);
+    block.extend_from_slice(&header.tenant.0.to_be_bytes());
+    block.extend_from_slice(&header.log_index.to_be_bytes());
+    block.extend_from_slice(&header.ordinal.to_be_bytes());
+    codec::encode_into(version, &header.original(), block);
+}
+
+/// The position of a copied record in this cluster.
+struct CopyPrefix {
+    tenant: TenantId,
+    log_index: u64,
+    ordinal: u32,
+    is_first: bool,
+}
+
+/// Splits the stored header of a copied record. A malformed prefix stays, and the header then fails to decode.
+fn split_prefix(stored: &[u8]) -> Option<(CopyPrefix, &[u8])> {
+    let [COPIED, is_first @ (0 | 1), rest @ ..] = stored else { return None };
+    let (tenant, rest) = rest.split_first_chunk()?;
+    let (log_index, rest) = rest.split_first_chunk()?;
+    let (ordinal, rest) = rest.split_first_chunk()?;
+    let prefix = CopyPrefix {
+        tenant: TenantId(u32::from_be_bytes(*tenant)),
+        log_index: u64::from_be_bytes(*log_index),
+        ordinal: u32::from_be_bytes(*ordinal),
+        is_first: *is_first == 1,
+    };
+    Some((prefix, rest))
+}
+
+/// The part of a stored header that the record's hash covers.
+pub(super) fn hashed_part(stored: &[u8]) -> &[u8] {
+    split_prefix(stored).map_or(stored, |(_, original)| original)
+}
+
+/// The record before a block, if the block begins a hash chain that was copied from another cluster.
+pub(super) fn arrival_begin(bytes: &[u8]) -> Option<ChainHead> {
+    let (hash, mut frames) = open(bytes).ok()?;
+    let header = header_of(&frames.next()??).ok()?;
+    header.origin?.is_first.then_some(ChainHead { sequence: header.sequence.checked_sub(1)?, hash })
 }
 
 fn length(bytes: usize) -> [u8; 4] {
@@ -171,7 +219,11 @@ pub(crate) fn first_sequence(bytes: &[u8]) -> Option<u64> {
 }
 
 fn header_of(frame: &Frame<'_>) -> Result<RecordHeader, CodecError> {
-    codec::decode_body::<_, HEADER_BYTES_MAX>("record header", version_of(frame.body), frame.header)
+    let version = version_of(frame.body);
+    let decode =
+        |bytes: &[u8]| codec::decode_body::<RecordHeader, HEADER_BYTES_MAX>("record header", version, bytes);
+    let Some((local, original)) = split_prefix(frame.header) else { return decode(frame.header) };
+    Ok(decode(original)?.copied_to(local.tenant, local.log_index, local.ordinal, local.is_first))
 }
 
 /// Reads the records of a block in order, verifying the tenant, sequence and hash of each.

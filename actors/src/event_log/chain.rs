@@ -79,7 +79,8 @@ impl Chain {
             && let Some(block) = self.open.take()
         {
             // End the block, so that later records do not share it with erased ones.
-            self.full.insert(block.first, block.filled(block.bytes.len(), self.head.sequence, true));
+            let retires_key = record.header.origin.is_none();
+            self.full.insert(block.first, block.filled(block.bytes.len(), self.head.sequence, retires_key));
         }
     }
 

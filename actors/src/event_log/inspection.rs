@@ -13,6 +13,7 @@ use std::io;
 use escapement_domain::identifier::TenantId;
 
 use super::base::StoredBase;
+use super::block;
 use super::segment_set::{self, Listing, Segment, SegmentSet, Tail};
 use crate::persistence::damage::{DamageList, DamagedFile, is_damage};
 use crate::persistence::frames::{self, FrameHeader};
@@ -52,7 +53,7 @@ pub(super) fn inspect(
         let next = segment_set.packed().map_or(first.min(pruned(tenant) + 1), |packed| packed + 1);
         if segment_set.tail.is_some() || first < next {
             segment_set.leftover.push(segment_set::tail(tenant, first));
-        } else if first == next {
+        } else if first == next || (next == 1 && begins_arrival(files, tenant, first, length)?) {
             inspection.take_tail(segment_set, tenant, first, length)?;
         } else {
             inspection.drop_tail(segment_set, tenant, first, length, next)?;
@@ -70,6 +71,14 @@ pub(super) fn inspect(
         }
     }
     Ok(Inspected { segment_sets_by_tenant, cut_at: inspection.cut_at })
+}
+
+/// Whether a tail starts with the first record of a copied hash chain, so that nothing is missing before it.
+fn begins_arrival(files: &dyn Files, tenant: TenantId, first: u64, length: u64) -> io::Result<bool> {
+    let name = segment_set::tail(tenant, first);
+    let (intact, _) = frames::intact_prefix(files, &name, length, first)?;
+    let payload = intact.first().and_then(|frame| frames::payload(files, &name, frame).ok());
+    Ok(payload.is_some_and(|bytes| block::arrival_begin(&bytes).is_some()))
 }
 
 impl Inspection<'_> {

@@ -6,8 +6,10 @@
 //! Invariants: a record is appended only after the one it is chained to; a duplicate is compared with the
 //! stored record unless that is archived; nothing is appended past a gap. Block boundaries depend only on the
 //! records, never on flush timing. A pruned hash chain starts after the record that its
-//! [compaction snapshot](StoredBase) names. Does not contain: the meaning of records.
+//! [compaction snapshot](StoredBase) names, or where it did when it was copied here. Does not contain: the meaning
+//! of records.
 
+mod arrivals;
 mod base;
 pub(crate) mod block;
 mod chain;
@@ -46,6 +48,7 @@ use stored::BlockStore;
 pub(crate) use self::pruning::ExpiredFiles;
 pub use self::pruning::PruneGuard;
 pub(crate) use self::segment_set::owner_of;
+pub use arrivals::arrival_begin;
 pub use base::{BaseChain, BaseHeader, NewBase, StoredBase};
 pub(crate) use base::{IncomingBase, read_part, write_part};
 pub use block::{BLOCK_BYTES_MAX, pack, unpack};
@@ -82,6 +85,8 @@ impl fmt::Debug for EventLog {
 struct Chains {
     by_tenant: BTreeMap<TenantId, Chain>,
     dirty: BTreeSet<TenantId>,
+    /// The records after which copied hash chains began, if their sources had pruned them.
+    arrivals: BTreeMap<TenantId, ChainHead>,
 }
 
 /// Recently read blocks. A block that has grown is reread when a later record is requested.
@@ -174,7 +179,7 @@ impl EventLog {
 
     fn chains(known: BTreeMap<TenantId, (ChainHead, ChainHead)>) -> RwLock<Chains> {
         let chains = known.into_iter().map(|(tenant, (begin, head))| (tenant, Chain::between(begin, head)));
-        RwLock::new(Chains { by_tenant: chains.collect(), dirty: BTreeSet::new() })
+        RwLock::new(Chains { by_tenant: chains.collect(), ..Chains::default() })
     }
 
     /// Finds the start and end of each hash chain.
@@ -199,7 +204,9 @@ impl EventLog {
                 };
             }
         }
-        Ok(Self::of(stored, chains, base))
+        let log = Self::of(stored, chains, base);
+        log.find_arrivals();
+        Ok(log)
     }
 
     /// Whether every hash chain here is at least as long as in `other`.
@@ -254,6 +261,7 @@ impl EventLog {
     /// [`Failure::Diverged`] if a different record is stored at or before its position; [`Failure::Storage`]
     /// or [`Failure::Damaged`] if stored data cannot be read.
     pub(crate) fn append(&self, record: &Record) -> Result<Appended, Failure> {
+        self.learn_arrival_from(record);
         let tenant = record.header.tenant;
         let sequence = record.header.sequence;
         let head = self.head(tenant);
@@ -351,7 +359,7 @@ impl EventLog {
             BlockStore::Segments(_) | BlockStore::Rows(_) => None,
         };
         let mut chains = self.chains.write();
-        let Chains { by_tenant, dirty } = &mut *chains;
+        let Chains { by_tenant, dirty, .. } = &mut *chains;
         let chain = by_tenant.entry(tenant).or_default();
         if wants_open {
             chain.resume(open);

@@ -106,7 +106,7 @@ fn joined(proof: &[u8], mut bodies: &[u8]) -> Option<Vec<u8>> {
         let version = *take(&mut headers, 1)?.first()?;
         let header = take(&mut headers, header_bytes as usize)?;
         let body = take(&mut bodies, body_bytes as usize)?;
-        previous = link_encoded(version, header, Hash(*digest), previous);
+        previous = link_encoded(version, block::hashed_part(header), Hash(*digest), previous);
         let mut hash = previous;
         // If the prefix differs, the record was modified, and verification will report a hash mismatch.
         hash.0[..HASH_PREFIX_BYTES].copy_from_slice(hash_prefix);

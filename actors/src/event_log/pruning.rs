@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
+use escapement_domain::shard::ShardFact;
 use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
 
@@ -76,6 +77,10 @@ impl EventLog {
                 break;
             };
             bytes += segment.length;
+            // Until the compaction snapshot covers a takeover, audits need all parts of the state that arrived.
+            if matches!(record.event.shard_fact(), Some(ShardFact::StateReceived(_))) {
+                continue;
+            }
             let last = ChainHead { sequence: segment.last, hash: record.hash };
             old = Some(ExpiredFiles { last, log_index: record.header.log_index, bytes });
         }

@@ -146,8 +146,10 @@ impl EventLog {
         if base.is_none() {
             StoredBase::names(&**files)?.iter().try_for_each(|(name, _)| files.remove(name))?;
         }
-        let begin =
-            |tenant| base.as_ref().map_or_else(ChainHead::default, |base| base.header().chain(tenant).0);
+        let begin = |tenant| {
+            let pruned = base.as_ref().map_or_else(ChainHead::default, |base| base.header().chain(tenant).0);
+            if pruned.sequence > 0 { pruned } else { self.arrived_after(tenant) }
+        };
         let begins: Vec<_> = self.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();
         *self.base.write() = base.map(Arc::new);
         for (tenant, begin) in begins {

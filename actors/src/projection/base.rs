@@ -61,7 +61,7 @@ impl Base {
             if record.header.log_index > through {
                 break;
             }
-            self.is_partial |= record.is_erased();
+            self.is_partial |= record.is_erased() && record.header.origin.is_none();
             self.replica.evolve(&record);
             self.models.fold(&record, &NullStorage)?;
             if self.models.unflushed >= FOLD_BATCH_RECORDS {
@@ -92,10 +92,14 @@ impl Base {
         files: Arc<dyn Files>,
         begins: &BTreeMap<TenantId, ChainHead>,
     ) -> io::Result<StoredBase> {
-        let chains = (0..).map(TenantId).zip(self.replica.tenants()).map(|(number, tenant)| BaseChain {
-            tenant: tenant.name.clone(),
-            begin: begins.get(&number).copied().unwrap_or_default(),
-            head: tenant.head,
+        let chains = (0..).map(TenantId).zip(self.replica.tenants()).map(|(number, tenant)| {
+            // An arriving hash chain without records is listed like any other empty one.
+            let has_records = tenant.head != self.replica.chain_begin(number);
+            BaseChain {
+                tenant: tenant.name.clone(),
+                begin: begins.get(&number).copied().filter(|_| has_records).unwrap_or_default(),
+                head: if has_records { tenant.head } else { ChainHead::default() },
+            }
         });
         let open: Vec<Arc<ExecutionRow>> = self.models.executions.all().collect();
         let header = BaseHeader {

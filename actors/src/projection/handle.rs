@@ -8,6 +8,7 @@ use actix::Actor;
 use bytes::Bytes;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::shard::original_of;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::{Span, Timestamp};
 use futures::future::BoxFuture;
@@ -358,12 +359,23 @@ impl Projections {
         self.0.models.read().statistics.get(&tenant).cloned().unwrap_or_default()
     }
 
-    /// The statistics of every tenant together.
+    /// The statistics of every tenant together, without the copies that moves make.
     #[must_use]
     pub fn statistics_of_all(&self) -> Statistics {
+        let copies: BTreeSet<TenantId> = self.0.machine.read(|state| {
+            let tenants = (0..).map(TenantId).zip(state.tenants());
+            tenants
+                .filter(|(_, tenant)| original_of(&tenant.name).is_some())
+                .map(|(number, _)| number)
+                .collect()
+        });
         let models = self.0.models.read();
         let mut all = Statistics::default();
-        models.statistics.values().for_each(|one| all.add(one));
+        models
+            .statistics
+            .iter()
+            .filter(|(tenant, _)| !copies.contains(tenant))
+            .for_each(|(_, one)| all.add(one));
         all
     }
 

@@ -96,10 +96,11 @@ mod tests {
             command: None,
             stream: None,
             corrections: 0,
+            origin: None,
         };
         let event = Event::WindowAdvanced { commands: Timestamp(0), keys: Timestamp(0) };
         let record = Record::chain(header, event, Hash::default());
-        Applied { index, records: vec![record; records].into(), restored: false }
+        Applied { index, records: vec![record; records].into(), copied: Vec::new().into(), restored: false }
     }
 
     fn intake() -> (Intake, mpsc::UnboundedSender<Applied>, watch::Sender<u64>) {

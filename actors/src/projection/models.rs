@@ -18,7 +18,7 @@ use super::quarters::{Quarters, QuartersFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
 use super::summaries::{Summaries, SummariesFlush};
-use crate::event_log::EventLog;
+use crate::event_log::{EventLog, arrival_begin};
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
@@ -127,7 +127,9 @@ impl Models {
         let is_ahead = |(tenant, folded): (&TenantId, &Checkpoint)| {
             folded.sequence > log.head(*tenant).sequence.max(snapshot_head(*tenant))
         };
-        let is_behind = |tenant| self.folded(tenant).sequence < log.begin(tenant).sequence;
+        let is_behind = |tenant| {
+            self.folded(tenant).sequence.max(log.arrived_after(tenant).sequence) < log.begin(tenant).sequence
+        };
         !self.folded.iter().any(is_ahead) && !log.heads().into_keys().any(is_behind)
     }
 
@@ -141,7 +143,7 @@ impl Models {
         if record.header.sequence < next {
             return Ok(());
         }
-        if record.header.sequence > next {
+        if record.header.sequence > next && !(next == 1 && arrival_begin(record).is_some()) {
             return Err(HashChainError::new(tenant, next, HashChainErrorKind::Missing).into());
         }
         if record.ends_tenant() {

@@ -106,6 +106,7 @@ impl Drop for Runner {
 impl Runner {
     pub(super) fn new(core: Arc<Core>) -> Self {
         let ((seen, received, heads), entries) = core.machine.subscribe(|replica, index| {
+            core.log.learn_arrivals(replica);
             let heads = (0..).map(TenantId).zip(replica.tenants().iter().map(|tenant| tenant.head));
             (index, core.machine.recorded(), heads.collect::<Vec<_>>())
         });
@@ -175,7 +176,9 @@ impl Runner {
     async fn fold_in_slices(&mut self, entries: Vec<Applied>) -> Result<(), Failure> {
         let mut folded = FOLD_SLICE_RECORDS;
         for applied in entries {
-            for records in applied.records.chunks(FOLD_SLICE_RECORDS) {
+            for records in
+                applied.copied.chunks(FOLD_SLICE_RECORDS).chain(applied.records.chunks(FOLD_SLICE_RECORDS))
+            {
                 if folded >= FOLD_SLICE_RECORDS {
                     tokio::task::yield_now().await;
                     folded = 0;
@@ -199,13 +202,14 @@ impl Runner {
         let core = self.core.clone();
         if applied.restored {
             let (index, heads) = core.machine.read(|replica| {
+                core.log.learn_arrivals(replica);
                 let heads = (0..).map(TenantId).zip(replica.tenants().iter().map(|tenant| tenant.head));
                 (core.machine.applied(), heads.collect::<Vec<(TenantId, ChainHead)>>())
             });
             self.catch_up.expect(index, heads);
         }
         self.seen = applied.index;
-        self.received += applied.records.len() as u64;
+        self.received += (applied.records.len() + applied.copied.len()) as u64;
         self.catch_up.check(self.seen, &core.log)?;
         if applied.restored && !self.catch_up.is_complete() {
             let index = self.seen;
@@ -342,6 +346,7 @@ impl Runner {
     /// Folds all received entries, then writes and syncs everything.
     async fn finish(&mut self) -> Result<(), Failure> {
         for applied in self.intake.take_all() {
+            self.fold(&applied.copied)?;
             self.fold(&applied.records)?;
             self.end_entry(&applied)?;
         }

@@ -103,6 +103,8 @@ impl Projections {
     /// again later.
     pub async fn repair(&self, part: DamagedPart, peer: Option<&dyn History>) -> io::Result<Repaired> {
         let core = self.core();
+        // The pipeline may be waiting for this repair, and not have seen the state yet.
+        core.machine.read(|state| core.log.learn_arrivals(state));
         let repaired = match part {
             DamagedPart::Events { tenant, first } => repair_events(core, tenant, first, peer).await?,
             // Pruning has replaced the snapshot that a reader failed on.

@@ -131,13 +131,14 @@ pub fn fold<E>(
         let header = &record.header;
         let beyond = match until {
             Some(Until::LogIndex(index)) => header.log_index > index,
-            Some(Until::Time(time)) => header.log_time() > time,
+            // A copied record has the time of another cluster.
+            Some(Until::Time(time)) => header.origin.is_none() && header.log_time() > time,
             Some(Until::Record { .. }) | None => false,
         };
         if beyond {
             break;
         }
-        replayed.is_partial |= record.is_erased();
+        replayed.is_partial |= record.is_erased() && record.header.origin.is_none();
         replayed.replica.evolve(&record);
         replayed.records += 1;
         replayed.log_index = header.log_index;

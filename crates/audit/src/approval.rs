@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_actors::projection::read_base;
 use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
 use escapement_domain::event::Event;
 use escapement_domain::execution::artifact::Artifact;
@@ -21,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::archive::{Archive, AuditError};
 use super::definition::{sealed_definition, sealed_text};
+use super::fires::Seed;
 use super::proof::ProofError;
 
 /// The fields of a decision's record that evidence is collected for and checked against.
@@ -75,9 +75,11 @@ impl Evidence {
         for (record, _) in log.walk_from(header.tenant, first).zip(first..header.sequence) {
             history.read(&record.map_err(|error| archive.broken(error))?.event, decision);
         }
-        if let Some(base) = log.base().filter(|_| history.definition.is_none()) {
-            let (_, state) = read_base(&mut base.contents())?;
-            history.offer(state.task(header.tenant, decision.task).map(|task| &task.definition), decision);
+        if history.definition.is_none()
+            && let base = Seed::base_state(log.base().as_deref())?
+            && let Some(seed) = Seed::in_archive(archive, base.as_ref(), header.tenant)?
+        {
+            history.offer(seed.state.task(seed.tenant, decision.task).map(|task| &task.definition), decision);
         }
         let pruned = |what: &str| AuditError::Unprovable {
             reason: format!("the proof of an approval includes {what}, and those events were pruned"),

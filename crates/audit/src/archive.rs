@@ -17,6 +17,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::{ChainHead, Hash};
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::shard::{ShardFact, original_of};
 use escapement_security::DataKeys;
 use escapement_store::{
     ArchiveLocation, DiskFiles, OpenError, SledStorage, StorageOptions, keys_from_recorded_master_key,
@@ -246,7 +247,9 @@ impl Archive {
         // An error in the cluster's hash chain is reported when it is read; tenants added after it are shown
         // by number.
         for record in log.walk_from(TenantId::CLUSTER, 1).map_while(Result::ok) {
-            if let Event::TenantAdded { number, name } = record.event {
+            if let Some(ShardFact::Renamed(number, name)) = record.event.shard_fact() {
+                names.insert(*number, name.clone());
+            } else if let Event::TenantAdded { number, name } = record.event {
                 names.insert(number, name);
             }
         }
@@ -343,13 +346,33 @@ impl Archive {
         self.incomplete_entry.get().copied()
     }
 
-    /// The number of a tenant.
+    /// The number of a tenant. For one that has moved away, it is that of the newest copy.
     ///
     /// # Errors
     /// [`AuditError::NoSuchTenant`].
     pub fn number(&self, name: &str) -> Result<TenantId, AuditError> {
         let found = self.names.iter().find(|(_, known)| &***known == name);
-        found.map(|(number, _)| *number).ok_or_else(|| AuditError::NoSuchTenant { name: name.into() })
+        let copy = || self.chains_of(name).max_by_key(|copy| !self.is_deleted(*copy));
+        found
+            .map(|(number, _)| *number)
+            .or_else(copy)
+            .ok_or_else(|| AuditError::NoSuchTenant { name: name.into() })
+    }
+
+    /// The hash chains with records of a tenant: its own, and the copies that moves have made.
+    pub(crate) fn chains_of<'a>(&'a self, tenant: &'a str) -> impl Iterator<Item = TenantId> + 'a {
+        let named = self.names.iter().filter(move |(_, name)| original_of(name).unwrap_or(name) == tenant);
+        named.map(|(number, _)| *number).filter(|number| self.log.head(*number) != self.log.begin(*number))
+    }
+
+    /// Whether a hash chain is arriving, or was left behind by a move or import.
+    pub(crate) fn is_copy(&self, tenant: TenantId) -> bool {
+        self.names.get(&tenant).is_some_and(|name| original_of(name).is_some())
+    }
+
+    /// Whether a hash chain ends with the deletion of its tenant.
+    pub(crate) fn is_deleted(&self, tenant: TenantId) -> bool {
+        matches!(self.log.record(tenant, self.log.head(tenant).sequence), Ok(Some(last)) if last.ends_tenant())
     }
 
     /// Adds the tenant's name to a hash chain error.

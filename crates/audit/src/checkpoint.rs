@@ -3,7 +3,9 @@
 //! Anyone who can write to a node's disk can forge a whole hash chain. A checkpoint stored elsewhere exposes
 //! that, and the cluster's signature proves that the cluster issued it.
 
+use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Hash;
+use escapement_domain::shard::{copy_name, original_of};
 use escapement_formats::json;
 use escapement_security::is_signed_by;
 use serde::Deserialize;
@@ -93,37 +95,51 @@ impl Checkpoint {
 pub fn verify_against_checkpoint(archive: &Archive, checkpoint: &Checkpoint) -> Result<usize, AuditError> {
     let mut matched = 0;
     for chain in &checkpoint.tenants {
-        let sequence = chain.events + chain.let_go;
-        let rewritten = |found: String| AuditError::Rewritten {
-            tenant: chain.tenant.clone(),
-            sequence,
-            expected: chain.hash.clone(),
-            found,
-        };
-        // A partial archive lacks some hash chains; skip those.
-        let Ok(tenant) = archive.number(&chain.tenant) else {
+        let name = original_of(&chain.tenant).unwrap_or(&chain.tenant);
+        // A copy loses its name when the tenant is taken over or taken back.
+        let activated = || archive.chains_of(name).find(|number| *copy_name(*number, name) == *chain.tenant);
+        let Some(tenant) = archive.number(&chain.tenant).ok().or_else(activated) else {
+            // A partial archive lacks some hash chains; skip those.
             if archive.whole() {
-                return Err(rewritten("no such tenant".into()));
+                return Err(chain.rewritten("no such tenant".into()));
             }
             continue;
         };
+        // An import may have replaced a deleted tenant. Other copies must not vouch for the active hash chain.
+        let mut others =
+            archive.chains_of(name).filter(|other| archive.is_copy(tenant) || archive.is_deleted(*other));
+        matched += match chain.matches(archive, tenant) {
+            Err(_) if others.any(|other| matches!(chain.matches(archive, other), Ok(true))) => 1,
+            outcome => usize::from(outcome?),
+        };
+    }
+    Ok(matched)
+}
+
+impl CheckpointChain {
+    /// Compares its head with a hash chain. Returns `false` if that record is no longer stored.
+    fn matches(&self, archive: &Archive, tenant: TenantId) -> Result<bool, AuditError> {
+        let sequence = self.events + self.let_go;
         let begin = archive.log().begin(tenant);
         let found: Option<Hash> = if sequence == begin.sequence {
             Some(begin.hash)
         } else {
-            archive
-                .log()
-                .record(tenant, sequence)
-                .map_err(|error| archive.broken(error))?
-                .map(|record| record.hash)
+            let record = archive.log().record(tenant, sequence).map_err(|error| archive.broken(error))?;
+            record.map(|record| record.hash)
         };
         match found.map(|hash| hash.to_string()) {
-            Some(found) if found == chain.hash => matched += 1,
-            Some(found) => return Err(rewritten(found)),
+            Some(found) if found == self.hash => Ok(true),
+            Some(found) => Err(self.rewritten(found)),
             // Events pruned since then are covered by the hashes of later events.
-            None if sequence < begin.sequence => {}
-            None => return Err(rewritten("nothing".into())),
+            None if sequence < begin.sequence => Ok(false),
+            // An arrival that has copied nothing has no files.
+            None if self.events == 0 && original_of(&self.tenant).is_some() => Ok(false),
+            None => Err(self.rewritten("nothing".into())),
         }
     }
-    Ok(matched)
+
+    fn rewritten(&self, found: String) -> AuditError {
+        let sequence = self.events + self.let_go;
+        AuditError::Rewritten { tenant: self.tenant.clone(), sequence, expected: self.hash.clone(), found }
+    }
 }

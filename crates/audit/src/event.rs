@@ -73,6 +73,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::LegalHold(event) => legal_hold_data(event),
         Event::Hook(event, _) => super::hook::hook_data(event),
         Event::Timer(event, _) => super::timer::timer_data(event),
+        Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),
         Event::Alert(event) => alert_data(event),
         Event::Tenant(event) => tenant_data(event),

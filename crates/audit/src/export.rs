@@ -63,6 +63,7 @@ pub fn export(
     let mut chains = Vec::with_capacity(tenants.len());
     let mut total = 0;
     let mut corrections = 0;
+    let mut has_copies = false;
     for tenant in tenants {
         let last = log.record(tenant, log.head(tenant).sequence).map_err(|error| archive.broken(error))?;
         corrections = corrections.max(last.map_or(0, |last| last.header.corrections));
@@ -71,6 +72,8 @@ pub fn export(
             None => 1,
         };
         total += (log.head(tenant).sequence + 1).saturating_sub(first);
+        let oldest = log.record(tenant, first.max(log.begin(tenant).sequence + 1));
+        has_copies |= matches!(oldest, Ok(Some(record)) if record.header.origin.is_some());
         chains.push((tenant, first));
     }
     if options.format == Format::Csv {
@@ -81,8 +84,8 @@ pub fn export(
     for record in merged_from(log, chains).map_err(|error| archive.broken(error))? {
         let record = record.map_err(|error| archive.broken(error))?;
         let at = record.header.at;
-        // Timestamps decrease only after a clock correction.
-        if record.header.corrections == corrections && options.to.is_some_and(|to| at >= to) {
+        // Timestamps decrease only after a clock correction, and where the history of another cluster arrives.
+        if !has_copies && record.header.corrections == corrections && options.to.is_some_and(|to| at >= to) {
             break;
         }
         scanned += 1;

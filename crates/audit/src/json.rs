@@ -25,7 +25,7 @@ const COLUMNS: [&str; 10] =
 pub struct AuditEvent {
     /// Its position in its tenant's hash chain.
     pub seq: u64,
-    /// The index of the log entry that led to it.
+    /// The index of the log entry that led to it, in the cluster that created it.
     pub log_index: u64,
     /// When the leader stamped the command.
     pub at: String,
@@ -65,7 +65,7 @@ impl AuditEvent {
         };
         Self {
             seq: header.sequence,
-            log_index: header.log_index,
+            log_index: header.original_log_index(),
             at: header.at.to_string(),
             clock_ahead_ms: Some(header.ahead_ms).filter(|ahead| *ahead != 0),
             tenant: tenant.to_owned(),

@@ -30,6 +30,7 @@ mod released;
 mod replay;
 mod run;
 mod security;
+mod shard;
 mod tenant;
 mod verify;
 mod workflow;

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use escapement_actors::projection::{pack, unpack};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{Hash, Record};
+use escapement_domain::shard::original_of;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -90,8 +91,11 @@ impl Proof {
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Self, AuditError> {
         let checkpoint = Checkpoint::read(document.get()).map_err(|error| unprovable(error.to_string()))?;
-        let name = &archive.name(resolve_tenant(archive, tenant, None)?);
+        let local = resolve_tenant(archive, tenant, None)?;
+        let name = &archive.name(local);
+        // After a move, the checkpoint may know the hash chain under another name and number.
         let (chain, number, expected) = provable(&checkpoint, name)
+            .or_else(|| provable(&checkpoint, original_of(name)?))
             .ok_or_else(|| unprovable(format!("the checkpoint has no root for tenant {name}")))?;
         let first = chain.let_go + 1;
         let last = chain.let_go + chain.events;
@@ -100,7 +104,7 @@ impl Proof {
                 "the checkpoint covers records {first} to {last} of tenant {name}"
             )));
         }
-        let begin = archive.log().begin(number).sequence;
+        let begin = archive.log().begin(local).sequence;
         if begin >= first {
             return Err(unprovable(format!(
                 "records {first} to {begin} of tenant {name} were pruned since the checkpoint, and the proof needs them all"
@@ -108,7 +112,7 @@ impl Proof {
         }
         let mut tree = Tree::default();
         let mut found = None;
-        for (record, place) in archive.log().walk_from(number, first).zip(first..=last) {
+        for (record, place) in archive.log().walk_from(local, first).zip(first..=last) {
             let record = record.map_err(|error| archive.broken(error))?;
             if place == sequence {
                 tree.push_proved(record.hash);
@@ -127,12 +131,17 @@ impl Proof {
             expected: expected.into(),
             found: root.to_string(),
         };
-        let record = found.filter(|_| root.to_string() == expected).ok_or_else(rewritten)?;
+        let mut record = found.filter(|_| root.to_string() == expected).ok_or_else(rewritten)?;
         let approval =
             Decision::of(&record).map(|decision| Evidence::collect(archive, decision)).transpose()?;
+        record.header = record.header.original();
+        if record.header.tenant != number {
+            // A proof has no use for the position in the cluster that signed the checkpoint.
+            record.header = record.header.copied_to(number, 0, 0, false);
+        }
         let (_, record) = pack(&[record]).pop().ok_or_else(rewritten)?;
         Ok(Self {
-            tenant: name.into(),
+            tenant: chain.tenant.clone(),
             seq: sequence,
             record: STANDARD.encode(record),
             path: path.iter().map(ToString::to_string).collect(),
@@ -168,7 +177,7 @@ impl Proof {
         Ok((AuditEvent::of(&record, &self.tenant), checkpoint, approval))
     }
 
-    fn covered(&self, checkpoint: &Checkpoint) -> Option<Record> {
+    pub(crate) fn covered(&self, checkpoint: &Checkpoint) -> Option<Record> {
         let (chain, number, expected) = provable(checkpoint, &self.tenant)?;
         let stored = STANDARD.decode(&self.record).ok()?;
         let records = unpack(number, self.seq, &stored).ok()?;

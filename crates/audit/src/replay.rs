@@ -6,8 +6,9 @@ use escapement_actors::projection::{Until, merged, replay_with};
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Hash;
+use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::Replica;
+use escapement_domain::shard::original_of;
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
@@ -116,12 +117,15 @@ pub fn replay(
     let total = archive.log().heads().values().map(|head| head.sequence).sum();
     let mut done = 0;
     let mut written = Ok(());
+    let mut last_shown = 0;
     let replayed = replay_with(archive.log(), until, |record, _| {
         done += 1;
         if done % PROGRESS_EVERY == 0 {
             progress(done, total);
         }
-        let shown = options.task.is_some() && record.event.task() == options.task;
+        let shown = options.task.is_some()
+            && record.event.task() == options.task
+            && !is_shown(record, &mut last_shown);
         if shown && written.is_ok() {
             written = AuditEvent::of(record, &archive.name(record.header.tenant)).write_json(out);
         }
@@ -131,7 +135,12 @@ pub fn replay(
     let task = options
         .task
         .zip(task_tenant)
-        .and_then(|(task, tenant)| replayed.replica.task(tenant, task))
+        .and_then(|(task, tenant)| {
+            // A tenant gets a new number each time it arrives.
+            let name = archive.name(tenant);
+            let number = replayed.replica.tenant_number(original_of(&name).unwrap_or(&name));
+            replayed.replica.task(number.unwrap_or(tenant), task)
+        })
         .map(task_json);
     let found = replayed.replica.state_hash();
     // Without the erased events of deleted tenants, the state hash differs.
@@ -150,12 +159,20 @@ pub fn replay(
     })
 }
 
+/// Whether a record was shown before: a tenant that returns brings a second copy of its history.
+fn is_shown(record: &Record, last_shown: &mut u64) -> bool {
+    let is_repeated = record.header.origin.is_some() && record.header.sequence <= *last_shown;
+    *last_shown = record.header.sequence.max(*last_shown);
+    is_repeated
+}
+
 /// The tenant of a task, deleted or not.
 fn tenant_of_task(archive: &Archive, task: TaskId) -> Result<TenantId, AuditError> {
     for record in merged(archive.log()).map_err(|error| archive.broken(error))? {
         let record = record.map_err(|error| archive.broken(error))?;
         if matches!(record.event, Event::TaskCreated { task: created, .. } if created == task) {
-            return Ok(record.header.tenant);
+            let tenant = record.header.tenant;
+            return original_of(&archive.name(tenant)).map_or(Ok(tenant), |name| archive.number(name));
         }
     }
     Err(AuditError::NoSuchTask { task })
@@ -173,8 +190,11 @@ pub(crate) fn resolve_tenant(
     if let Some(task_tenant) = task_tenant {
         return Ok(task_tenant);
     }
-    let tenants: Vec<TenantId> =
+    let mut tenants: Vec<TenantId> =
         archive.log().heads().into_keys().filter(|tenant| *tenant != TenantId::CLUSTER).collect();
+    if !tenants.iter().all(|tenant| archive.is_copy(*tenant)) {
+        tenants.retain(|tenant| !archive.is_copy(*tenant));
+    }
     match tenants[..] {
         [] => Ok(TenantId::CLUSTER),
         [only] => Ok(only),

@@ -1,5 +1,7 @@
 //! Tests of export, verification and replay of offline event logs.
 
+mod moves;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

@@ -8,9 +8,12 @@
 //! stop in between. The read models' checkpoints distinguish the two cases. They are written after the
 //! events, so a hash chain that reaches its checkpoint has lost nothing that the node had.
 
+use escapement_actors::event_log::arrival_begin;
 use escapement_actors::projection::{HashChainError, HashChainErrorKind, merged};
+use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::shard::ShardFact;
 
 use super::archive::{Archive, AuditError};
 
@@ -65,7 +68,9 @@ pub fn verify(
         let mut log_index = 0;
         let mut erased = 0;
         let mut unexplained = None;
+        let mut copies = CopiedRecords::default();
         let mut last = |record: &Record| {
+            copies.take(record);
             log_index = record.header.log_index;
             if record.is_erased() {
                 erased += 1;
@@ -80,6 +85,7 @@ pub fn verify(
         if let Some(sequence) = unexplained {
             return Err(archive.broken(HashChainError::new(tenant, sequence, HashChainErrorKind::Erased)));
         }
+        copies.check(archive, tenant).map_err(|error| archive.broken(error))?;
         verified.events += verification.verified().sequence - begin.sequence;
         verified.log_index = verified.log_index.max(log_index);
         let name = archive.name(tenant);
@@ -90,6 +96,55 @@ pub fn verify(
     }
     progress(total, total);
     Ok(verified)
+}
+
+/// What a hash chain claims about its copied records. No hash covers these claims, so they are compared with the
+/// cluster's hash chain: otherwise they could hide removed records, or exclude records from a replay.
+#[derive(Default)]
+struct CopiedRecords {
+    first: Option<u64>,
+    begin: Option<ChainHead>,
+    has_own: bool,
+    /// The first one that follows a record of this cluster.
+    misplaced: Option<u64>,
+}
+
+impl CopiedRecords {
+    fn take(&mut self, record: &Record) {
+        if record.header.origin.is_none() {
+            self.has_own = true;
+        } else if self.has_own {
+            self.misplaced.get_or_insert(record.header.sequence);
+        } else if self.first.is_none() {
+            self.first = Some(record.header.sequence);
+            self.begin = arrival_begin(record);
+        }
+    }
+
+    fn check(&self, archive: &Archive, tenant: TenantId) -> Result<(), HashChainError> {
+        let changed = |sequence| Err(HashChainError::new(tenant, sequence, HashChainErrorKind::Changed));
+        if let Some(sequence) = self.misplaced {
+            return changed(sequence);
+        }
+        let Some(first) = self.first else { return Ok(()) };
+        let mut is_created_here = tenant == TenantId::CLUSTER;
+        for record in archive.log().walk_from(TenantId::CLUSTER, 1) {
+            let event = record?.event;
+            is_created_here |= matches!(event, Event::TenantAdded { number, .. } if number == tenant);
+            if let Some(ShardFact::Prepared { number, begin, .. }) = event.shard_fact()
+                && *number == tenant
+            {
+                let missing = HashChainError::new(tenant, begin.sequence + 1, HashChainErrorKind::Missing);
+                return if self.begin.is_none_or(|claimed| claimed == *begin) {
+                    Ok(())
+                } else {
+                    Err(missing)
+                };
+            }
+        }
+        // Without either event, that part of the cluster's hash chain was pruned or not fetched.
+        if is_created_here { changed(first) } else { Ok(()) }
+    }
 }
 
 /// Verifies that all events of each log entry are present.

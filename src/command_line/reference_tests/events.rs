@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 25] = [
+const DESCRIPTIONS: [(&str, &str); 32] = [
     ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
     ("AgentOffline", "An agent's heartbeats stopped."),
     ("AgentOnline", "An offline agent is in contact again."),
@@ -46,6 +46,13 @@ const DESCRIPTIONS: [(&str, &str); 25] = [
     ("QuotaPut", "The tenant's quota was set."),
     ("SecretReencrypted", "A secret was encrypted with another master key."),
     ("TaskSkipped", "An occurrence was not run, for a recorded reason such as an overlap or a calendar."),
+    ("HashChainRenamed", "A hash chain got its tenant's name, or the name of a copy."),
+    ("TenantAssigned", "A new tenant was assigned to another shard."),
+    ("TenantImported", "The tenant was imported from a file, and is paused."),
+    ("TenantMoveAborted", "A move ended, and the tenant stays on the source."),
+    ("TenantMoveStarted", "A move of a tenant to another shard started."),
+    ("TenantTakenBack", "The target refused the tenant, and the source decides for it again."),
+    ("TenantTakenOver", "The target of a move decides for the tenant from here on."),
 ];
 
 /// The text of every Rust file in and below a folder.
@@ -89,9 +96,10 @@ fn delegate(definition: &str) -> &str {
     // The only struct variant that delegates is `SecurityEvent::Noted`.
     let path = between(definition, "(", ")").unwrap_or("ActivityKind");
     let path = path.split(',').next().unwrap_or(path);
-    match path.rsplit("::").next().unwrap_or(path) {
-        // This struct is named by its fact.
+    match path.rsplit("::").next().unwrap_or(path).trim_end_matches('>') {
+        // These structs are named by their facts.
         "LoanEvent" => "LoanFact",
+        "ShardEvent" => "ShardFact",
         name => name,
     }
 }

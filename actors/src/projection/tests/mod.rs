@@ -1,6 +1,7 @@
 //! The read models and the event log, one claim per test.
 
 mod archiving;
+mod arrivals;
 mod catching_up;
 mod disk;
 mod erasing;

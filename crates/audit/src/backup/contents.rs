@@ -32,6 +32,8 @@ pub type Events = Box<dyn Fn(TenantId, u64) -> Result<Vec<Record>, String> + Sen
 pub struct Contents {
     manifest: Manifest,
     state: Snapshot,
+    /// For each hash chain, the last record that was pruned before it was copied to this cluster.
+    arrived_after: Vec<ChainHead>,
     events: Events,
     hold: PruneGuard,
     /// The encryption key, and its wrapped form that is stored in the backup.
@@ -63,7 +65,10 @@ impl Contents {
             at: state.logged(),
             taken_at: now,
         };
-        Self { manifest, state, events, hold, key: None }
+        // These never change, so a later state has the same.
+        let numbers = (0..).map(TenantId).take(state.tenants().len());
+        let arrived_after = machine.read(|later| numbers.map(|tenant| later.chain_begin(tenant)).collect());
+        Self { manifest, state, arrived_after, events, hold, key: None }
     }
 
     /// Encrypts the backup with a fresh key, wrapped by the master key. It stays unencrypted without a master
@@ -90,7 +95,7 @@ impl Contents {
     /// # Errors
     /// Those of the writer, or when the events cannot be read.
     pub fn write_to(self, to: &mut dyn Write) -> io::Result<()> {
-        let Self { manifest, state, events, hold, key } = self;
+        let Self { manifest, state, arrived_after, events, hold, key } = self;
         let mut writer = Writer::begin(to)?;
         writer.section(Kind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
         if let Some((keys, wrapped)) = key {
@@ -107,8 +112,9 @@ impl Contents {
             let Some(piece) = base.piece(number)? else { break };
             writer.section(Kind::Base, &[&piece])?;
         }
-        for (tenant, head) in (0..).map(TenantId).zip(chains) {
-            let begin = hold.base().map(|base| base.header().chain(tenant).0).unwrap_or_default();
+        for ((tenant, head), arrived_after) in (0..).map(TenantId).zip(chains).zip(arrived_after) {
+            let pruned = hold.base().map(|base| base.header().chain(tenant).0);
+            let begin = pruned.filter(|pruned| pruned.sequence > 0).unwrap_or(arrived_after);
             write_chain(&mut writer, tenant, begin, head, &events)?;
         }
         writer.section(Kind::End, &[])

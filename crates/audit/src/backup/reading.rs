@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use escapement_actors::event_log::arrival_begin;
 use escapement_actors::pieces::PieceReader;
 use escapement_actors::ports::{Cipher, Files};
 use escapement_actors::projection::{
@@ -263,6 +264,7 @@ impl Backup {
             tenant,
             blocks: blocks.collect::<Vec<_>>().into_iter(),
             after: self.heading.chain(tenant).0,
+            may_begin_later: self.heading.chain(tenant).0.sequence == 0,
             block: Vec::new().into_iter(),
         }
     }
@@ -281,6 +283,9 @@ impl Backup {
         for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
             let broken = |fault| BackupError::Broken { tenant: tenant.name.to_string(), fault };
             let mut records = self.records(number);
+            if std::mem::take(&mut records.may_begin_later) {
+                records.after = state.chain_begin(number);
+            }
             for record in records.by_ref() {
                 record.map_err(|error| match error {
                     BackupError::Broken { fault, .. } => broken(fault),
@@ -369,11 +374,19 @@ pub struct Records<'a> {
     blocks: std::vec::IntoIter<(u64, SectionLocation)>,
     /// The last record that was read.
     after: ChainHead,
+    /// Whether the first record may say that the hash chain arrived with a pruned history.
+    may_begin_later: bool,
     block: std::vec::IntoIter<Record>,
 }
 
 impl Records<'_> {
     fn pull(&mut self) -> Result<Option<Record>, BackupError> {
+        if std::mem::take(&mut self.may_begin_later)
+            && let Some(&(first @ 2.., location)) = self.blocks.as_slice().first()
+        {
+            let records = unpack(self.tenant, first, &self.backup.read(location)?)?;
+            self.after = records.first().and_then(arrival_begin).unwrap_or_default();
+        }
         let next = self.after.sequence + 1;
         while self.block.len() == 0 {
             let Some((first, location)) = self.blocks.next() else { return Ok(None) };

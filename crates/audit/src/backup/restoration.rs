@@ -20,6 +20,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::shard::original_of;
 use escapement_domain::task::plan::TimetableError;
 use escapement_domain::timestamp::{Stamp, Timestamp};
 use escapement_raft::{Address, Foundation};
@@ -256,10 +257,15 @@ impl Backup {
         let known = (0..).map(TenantId).zip(state.tenants());
         let counted = known.filter(|(number, known)| match tenant {
             Some(name) => *known.name == *name,
-            None => *number != TenantId::CLUSTER,
+            None => *number != TenantId::CLUSTER && original_of(&known.name).is_none(),
         });
         let found: Vec<_> = counted.map(|(number, known)| (number, known.head.sequence)).collect();
         match (&found[..], tenant) {
+            ([(tenant, _)], _) if (1..=state.copied_through(*tenant)).contains(&sequence) => {
+                Err(RestoreError::Until(format!(
+                    "event {sequence} was copied from another cluster: restore a backup of that cluster"
+                )))
+            }
             ([(tenant, last)], _) if (1..=*last).contains(&sequence) => {
                 Ok(Until::Record { tenant: *tenant, sequence })
             }

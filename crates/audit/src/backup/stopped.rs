@@ -99,7 +99,7 @@ fn apply_entries(machine: &Machine, log: &RescuedLog) -> Result<(RecordsByTenant
     }
     let mut later = RecordsByTenant::new();
     while let Ok(entry) = applied.try_recv() {
-        for record in entry.records.iter() {
+        for record in entry.copied.iter().chain(entry.records.iter()) {
             later.entry(record.header.tenant).or_default().push(record.clone());
         }
     }

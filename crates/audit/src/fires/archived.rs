@@ -1,11 +1,10 @@
 //! Reconciles the occurrences in an archive. A stopped node's log gives the same result as a running node's.
 
-use escapement_actors::projection::read_base;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
 use super::ledger::Ledger;
-use super::{Fire, HostLedger, Range, TimerLedger};
+use super::{Fire, HostLedger, Range, Seed, TimerLedger};
 use crate::archive::{Archive, AuditError};
 
 /// Records between two progress reports.
@@ -48,21 +47,21 @@ pub fn archived_fires(
     let only = options.tenant.as_deref().map(|name| archive.number(name)).transpose()?;
     let heads = log.heads();
     let total = heads.iter().map(|(tenant, head)| head.sequence - log.begin(*tenant).sequence).sum();
-    let base = log.base().map(|base| read_base(&mut base.contents())).transpose()?;
+    let base = Seed::base_state(log.base().as_deref())?;
     let mut done = 0;
-    let mut as_of = Timestamp::MIN;
+    let mut as_of = base.as_ref().map_or(Timestamp::MIN, |state| state.logged());
     let mut ledgers = Vec::new();
     for tenant in heads.into_keys() {
         let mut ledger = Ledger::new(options.range, options.task, FIRES_MAX);
         let mut timers = TimerLedger::new(options.range, options.task, FIRES_MAX);
-        let is_wanted = tenant != TenantId::CLUSTER && only.is_none_or(|only| only == tenant);
+        // The occurrences in a copy are counted where the tenant is active.
+        let is_wanted =
+            tenant != TenantId::CLUSTER && only.map_or(!archive.is_copy(tenant), |only| only == tenant);
         let mut first = 1;
-        if let Some((heading, state)) = &base {
-            ledger.begin(tenant, state)?;
-            if is_wanted {
-                timers.begin(tenant, state)?;
-            }
-            first = heading.chain(tenant).1.sequence + 1;
+        if is_wanted && let Some(seed) = Seed::in_archive(archive, base.as_ref(), tenant)? {
+            ledger.begin(seed.tenant, &seed.state)?;
+            timers.begin(seed.tenant, &seed.state)?;
+            first = seed.after + 1;
         }
         for record in log.walk_from(tenant, first) {
             let record = record.map_err(|error| archive.broken(error))?;

@@ -14,6 +14,7 @@ use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::schedule::calendar::Calendar;
+use escapement_domain::shard::ShardFact;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::{Override, Task};
@@ -21,7 +22,7 @@ use escapement_domain::timestamp::Timestamp;
 
 use super::period::Calendars;
 use super::timeline::{Scope, TaskTimeline};
-use super::{Fire, Range};
+use super::{Fire, FireStatus, Range};
 
 /// Why occurrences cannot be reconciled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,6 +63,8 @@ pub struct Ledger {
     on_each_host: BTreeSet<TaskId>,
     weight: usize,
     last: Timestamp,
+    /// When the tenant was handed over, unless a later record shows that it is active again.
+    handed_over_at: Option<Timestamp>,
 }
 
 /// The state of a task before its first consumed record. All occurrences before the range count as settled.
@@ -118,6 +121,7 @@ impl Ledger {
             on_each_host: BTreeSet::new(),
             weight: 0,
             last: Timestamp::MIN,
+            handed_over_at: None,
         }
     }
 
@@ -231,6 +235,11 @@ impl Ledger {
                 self.calendars.insert(name.clone(), Arc::new(calendar.clone()));
             }
             Event::CalendarDeleted { name } => drop(self.calendars.remove(name)),
+            Event::Shard(event, _) => match event.fact {
+                ShardFact::HandedOver { .. } => self.handed_over_at = Some(record.header.at),
+                ShardFact::TakenOver { .. } | ShardFact::TakenBack(_) => self.handed_over_at = None,
+                _ => {}
+            },
             _ => {}
         }
         let Some(task) = record.event.task() else { return Ok(()) };
@@ -286,10 +295,19 @@ impl Ledger {
     pub fn close(self, as_of: Timestamp) -> Result<Vec<Fire>, ReconciliationError> {
         let scope = Scope { range: self.range, calendars: &self.calendars };
         let most = self.most;
+        let has_left = self.handed_over_at.is_some();
+        let as_of = self.handed_over_at.unwrap_or(as_of);
         let mut fires: Vec<Fire> = Vec::new();
         for (task, timeline) in self.timelines {
             let has_hosts = self.on_each_host.contains(&task);
             let whole = timeline.emit(task, scope, as_of, &mut |mut fire| {
+                // The target of the move settles these.
+                if has_left
+                    && fire.settled.is_none()
+                    && (fire.status == FireStatus::Pending || fire.at > as_of)
+                {
+                    return true;
+                }
                 let has_execution = fire.settled.is_some_and(|settled| settled.execution.is_some());
                 fire.hosts = (has_hosts && has_execution).then(Vec::new);
                 fires.push(fire);

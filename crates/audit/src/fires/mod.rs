@@ -17,6 +17,7 @@ mod json;
 mod ledger;
 mod loans;
 mod period;
+mod seed;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -34,6 +35,7 @@ pub use self::archived::{FiresOptions, TenantFires, archived_fires};
 pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
 pub use self::json::{fire_json, totals_json};
 pub use self::ledger::{InitialTaskState, Ledger, ReconciliationError};
+pub use self::seed::Seed;
 pub use self::timers::{FireTimer, ReconciledTimers, TimerLedger, TimerReason};
 
 /// A fire at most this long after its due time is on time. This allows for a leader change.

@@ -50,6 +50,7 @@ fn record(sequence: u64, at: Timestamp, event: Event) -> Record {
         command: None,
         stream: None,
         corrections: 0,
+        origin: None,
     };
     Record::chain(header, event, Hash::default())
 }

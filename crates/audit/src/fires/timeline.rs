@@ -414,5 +414,5 @@ impl TaskTimeline {
 
 /// The settlement recorded by the event with this header.
 pub(super) fn settled_by(header: &RecordHeader, execution: Option<ExecutionId>) -> Settled {
-    Settled { at: header.at, log_index: header.log_index, sequence: header.sequence, execution }
+    Settled { at: header.at, log_index: header.original_log_index(), sequence: header.sequence, execution }
 }

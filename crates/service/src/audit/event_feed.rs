@@ -9,6 +9,7 @@ use std::time::Duration;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
+use escapement_domain::shard::Location;
 use escapement_security::Permission;
 
 use super::AuditService;
@@ -137,6 +138,11 @@ impl EventFeed {
     /// [`ServiceError`].
     pub async fn read(&mut self) -> Result<(Vec<Arc<Record>>, bool), ServiceError> {
         let Some(tenant) = self.service.tenant_number(self.caller.tenant()) else {
+            let location = self.service.deps.machine.read(|replica| replica.location(self.caller.tenant()));
+            // The subscriber reconnects, and continues on the tenant's shard with the same sequence numbers.
+            if matches!(location, Location::At(_)) {
+                return Err(ServiceError::Stopped { reason: "the tenant has moved to another shard".into() });
+            }
             return Ok((Vec::new(), false));
         };
         let deps = &self.service.deps;

@@ -103,6 +103,7 @@ mod tests {
             command: None,
             stream: None,
             corrections: 0,
+            origin: None,
         };
         Record::chain(header, Event::TenantAdded { number: tenant, name: empty }, Hash::default())
     }

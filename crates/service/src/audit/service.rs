@@ -13,6 +13,7 @@ use escapement_audit::merkle::Tree;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Hash};
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
@@ -70,15 +71,24 @@ impl AuditService<'_> {
         let all = caller.may(Permission::AuditAllTenants);
         let whole = tenant.is_none() && all.is_ok();
         let only = if whole { None } else { Some(may_audit(caller, tenant)?) };
+        let may_read_copies = all.is_ok();
         if state {
             all?;
         }
         self.await_readable(caller.consistency).await?;
         let (log_index, frozen) = self.deps.machine.freeze();
+        // The event log learns from the records where an arriving hash chain begins.
+        self.await_stored(log_index).await?;
+        // The name of a tenant that has moved away selects the history that it left behind.
+        let selects_copies =
+            may_read_copies && frozen.tenants().iter().all(|known| Some(&*known.name) != only);
+        let is_selected = |name: &str| {
+            only.is_none_or(|only| only == name || (selects_copies && original_of(name) == Some(only)))
+        };
         let chains: Vec<KnownChain> = (0..)
             .map(TenantId)
             .zip(frozen.tenants())
-            .filter(|(_, known)| only.is_none_or(|only| only == &*known.name) && known.head.sequence > 0)
+            .filter(|(_, known)| is_selected(&known.name) && known.head.sequence > 0)
             .map(|(tenant, known)| KnownChain {
                 tenant,
                 name: known.name.clone(),
@@ -89,7 +99,6 @@ impl AuditService<'_> {
         if chains.is_empty() && tenant.is_some() {
             return Err(ServiceError::NoSuchTenant);
         }
-        self.await_stored(log_index).await?;
         let let_go_through = self.deps.read_models.hold().base().map_or(0, |base| base.header().log_index);
         Ok(HashChainHeads {
             log_index,

@@ -26,7 +26,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::ScheduleService;
-use super::fires::{Source, begin, calendars_unchanged_since};
+use super::fires::{Source, calendars_unchanged_since};
 use crate::audit::events::first_position;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -197,13 +197,13 @@ impl ScheduleService<'_> {
         let mut ledger = new();
         let mut history = None;
         let hold = self.deps.read_models.hold();
-        if let Some((state, after)) = begin(&mut ledger, tenant, &hold)? {
-            if let Some(task) = state.task(tenant, id) {
+        if let Some(seed) = self.seed_ledger(&mut ledger, tenant, &hold)? {
+            if let Some(task) = seed.state.task(seed.tenant, id) {
                 let definition = task.definition.open_definition()?;
                 let created_at = task.created_at;
                 history = Some(TaskHistory { fire: None, definition, created_at, deleted_at: None });
             }
-            self.feed_ledger(&mut ledger, &mut history, occurrence, Source::Tenant, after).await?;
+            self.feed_ledger(&mut ledger, &mut history, occurrence, Source::Tenant, seed.after).await?;
             return self.close(ledger, history);
         }
         self.feed_ledger(&mut ledger, &mut history, occurrence, stream, 0).await?;
@@ -334,7 +334,8 @@ impl ScheduleService<'_> {
         };
         let of_backfill = |row: &Arc<ExecutionRow>| matches!(row.occurrence, Occurrence::Backfill { .. });
         let page = self.deps.read_models.executions(tenant, &query)?;
-        Ok(page.items.into_iter().filter(of_backfill).max_by_key(|row| row.log_index))
+        // One log entry copies many executions of a moving tenant.
+        Ok(page.items.into_iter().filter(of_backfill).max_by_key(|row| (row.log_index, row.fired_at)))
     }
 }
 

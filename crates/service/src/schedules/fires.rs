@@ -15,10 +15,10 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_actors::projection::{PruneGuard, read_base};
+use escapement_actors::projection::{Failure, PruneGuard};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::shard::original_of;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ use crate::audit::service::may_audit;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::EventQuery;
-use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Totals};
+use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Seed, Totals};
 use escapement_formats::json::ValidationError;
 
 /// Events read per batch.
@@ -188,12 +188,14 @@ impl ScheduleService<'_> {
     ) -> Result<Reconciliation, ServiceError> {
         let mut ledger = Ledger::new(query.range, query.task, FIRES_MAX);
         let number = self.tenant_number(name);
-        if let Some(number) = number
+        // The state has no tasks of a copy, and only the whole hash chain shows when the tenant left.
+        let is_copy = original_of(name).is_some();
+        if let Some(number) = number.filter(|_| !is_copy)
             && let Some(reconciliation) = self.reconcile_from_state(number, query.task, query.range).await?
         {
             return Ok(reconciliation);
         }
-        match (number, query.task) {
+        match (number, query.task.filter(|_| !is_copy)) {
             (Some(number), None) => self.feed_tenant_events(&mut ledger, number).await?,
             (Some(number), Some(task)) => self.feed_task_events(&mut ledger, number, task).await?,
             (None, _) if is_named => return Err(ServiceError::NoSuchTenant),
@@ -235,7 +237,7 @@ impl ScheduleService<'_> {
     async fn feed_tenant_events(self, ledger: &mut Ledger, tenant: TenantId) -> Result<(), ServiceError> {
         // Prevents pruning while the records are read.
         let hold = self.deps.read_models.hold();
-        let after = begin(ledger, tenant, &hold)?.map_or(0, |(_, after)| after);
+        let after = self.seed_ledger(ledger, tenant, &hold)?.map_or(0, |seed| seed.after);
         let take = |record: &Record| ledger.take(record).map_err(refused).map(ControlFlow::Continue);
         self.read(tenant, Source::Tenant, after, take).await
     }
@@ -273,21 +275,32 @@ impl ScheduleService<'_> {
             tokio::task::yield_now().await;
         }
     }
-}
 
-/// Seeds a ledger from the compaction snapshot, if events were pruned. Returns the snapshot's state and the
-/// tenant's last sequence number in it.
-pub(crate) fn begin(
-    ledger: &mut Ledger,
-    tenant: TenantId,
-    hold: &PruneGuard,
-) -> Result<Option<(Replica, u64)>, ServiceError> {
-    let Some(base) = hold.base() else { return Ok(None) };
-    let read = read_base(&mut base.contents());
-    let (heading, state) = read.map_err(|failure| ServiceError::internal(failure.to_string()))?;
-    ledger.begin(tenant, &state).map_err(refused)?;
-    let (_, snapshot_head) = heading.chain(tenant);
-    Ok(Some((state, snapshot_head.sequence)))
+    /// Seeds a ledger, if events were pruned.
+    pub(super) fn seed_ledger(
+        self,
+        ledger: &mut Ledger,
+        tenant: TenantId,
+        hold: &PruneGuard,
+    ) -> Result<Option<Seed>, ServiceError> {
+        let Some(seed) = self.find_seed(tenant, hold)? else { return Ok(None) };
+        ledger.begin(seed.tenant, &seed.state).map_err(refused)?;
+        Ok(Some(seed))
+    }
+
+    fn find_seed(self, tenant: TenantId, hold: &PruneGuard) -> Result<Option<Seed>, ServiceError> {
+        let models = &self.deps.read_models;
+        let pruned_through = models.begin(tenant).sequence;
+        let copied_through = self.deps.machine.read(|replica| replica.copied_through(tenant));
+        let records = (copied_through.max(pruned_through)..).map_while(|after| {
+            let page = models.events(tenant, &EventQuery { after, limit: 1, from: None, to: None });
+            let page = page.map_err(|error| Failure::Files(std::io::Error::other(error.to_string())));
+            page.map(|mut page| page.records.pop()).transpose()
+        });
+        Seed::base_state(hold.base())
+            .and_then(|base| Seed::find(base.as_ref(), tenant, pruned_through, records))
+            .map_err(|failure| ServiceError::internal(failure.to_string()))
+    }
 }
 
 fn refused(error: ReconciliationError) -> ServiceError {

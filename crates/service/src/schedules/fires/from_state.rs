@@ -229,6 +229,7 @@ impl PartialLedger {
         let event = &record.event;
         let is_wanted = match event {
             Event::TaskCreated { task, slot, .. } => {
+                // A move changes the slots. Such a task is then followed from its creation, like a deleted one.
                 let is_indexed = self.tasks.get(*slot).is_some_and(|now| (now.id, now.version) == (*task, 1));
                 !self.ledger.knows(*task) && (!is_indexed || self.changed.contains(task))
             }

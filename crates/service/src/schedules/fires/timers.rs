@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::projection::{PruneGuard, read_base};
+use escapement_actors::projection::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timer::FORMAT;
@@ -51,7 +51,7 @@ impl ScheduleService<'_> {
         Ok(ledger.close(as_of))
     }
 
-    /// Seeds a ledger from the compaction snapshot, if any. Returns the sequence after which its records follow.
+    /// Seeds a ledger, if events were pruned. Returns the sequence after which its records follow.
     fn seed_timers(
         self,
         ledger: &mut TimerLedger,
@@ -59,21 +59,21 @@ impl ScheduleService<'_> {
         hold: &PruneGuard,
     ) -> Result<u64, ServiceError> {
         let pruned_through = self.deps.read_models.begin(tenant).sequence;
-        let Some(base) = hold.base().filter(|_| pruned_through > 0) else { return Ok(0) };
+        if pruned_through == 0 {
+            return Ok(0);
+        }
         let known = &self.reconciliations.bases_without_timers;
         if let Some(&sequence) = known.lock().get(&tenant)
             && sequence >= pruned_through
         {
             return Ok(sequence);
         }
-        let read = read_base(&mut base.contents());
-        let (heading, state) = read.map_err(|failure| ServiceError::internal(failure.to_string()))?;
-        let sequence = heading.chain(tenant).1.sequence;
-        if state.tasks_of(tenant, None).any(|task| task.rules.has_timers) {
-            ledger.begin(tenant, &state).map_err(refused)?;
+        let Some(seed) = self.find_seed(tenant, hold)? else { return Ok(pruned_through) };
+        if seed.state.tasks_of(seed.tenant, None).any(|task| task.rules.has_timers) {
+            ledger.begin(seed.tenant, &seed.state).map_err(refused)?;
         } else {
-            known.lock().insert(tenant, sequence);
+            known.lock().insert(tenant, seed.after);
         }
-        Ok(sequence)
+        Ok(seed.after)
     }
 }
