@@ -16,7 +16,7 @@ use super::value::Entry;
 pub(super) const NODE: &str = "node";
 
 /// Every section with its keys.
-const KEYS: [(&str, &[&str]); 12] = [
+const KEYS: [(&str, &[&str]); 13] = [
     ("cluster", &["name"]),
     (NODE, &["id", "api", "peer", "data", "public_url", "listen_api", "listen_peer", "labels"]),
     (
@@ -107,6 +107,7 @@ const KEYS: [(&str, &[&str]); 12] = [
     ("email", &["server", "from", "password_file"]),
     ("telemetry", &["log_format", "level", "otlp_endpoint"]),
     ("time", &["zone_data"]),
+    ("shards", super::shards::KEYS),
 ];
 
 /// One section, or one node.

@@ -53,6 +53,11 @@ const EXAMPLES: &[&str] = &[
     "email.password_file",
     "telemetry.otlp_endpoint",
     "time.zone_data",
+    "shards.directory",
+    "shards.key_file",
+    "shards.ca_file",
+    "shards.assign_to",
+    "shards.clusters",
 ];
 
 /// A line `# key = value`.

@@ -16,6 +16,7 @@ mod nodes;
 mod oidc;
 mod sections;
 mod security;
+mod shards;
 mod tls;
 mod value;
 
@@ -44,6 +45,7 @@ pub(crate) use key_command::{KEY_COMMAND_TIMEOUT, cancel_key_commands};
 pub use master_key::{MASTER_KEY_VARIABLE, MasterKeyError, MasterKeySource};
 pub use nodes::NodeConfig;
 pub use oidc::{OidcConfig, OidcError};
+pub use shards::ShardsConfig;
 pub use tls::{NodeTls, PeerTlsConfig, TlsConfig};
 
 pub use crate::released::in_config::*;
@@ -84,6 +86,8 @@ pub struct Config {
     pub storage: StorageConfig,
     /// Email settings, if configured.
     pub email: Option<EmailConfig>,
+    /// The shards, if this cluster is one.
+    pub shards: Option<ShardsConfig>,
     /// Logging and tracing settings.
     pub telemetry: TelemetryConfig,
     /// A directory of compiled time zone data, used if it is the newest available.

@@ -19,7 +19,7 @@ use super::error::ConfigFieldErrors;
 use super::value::Entry;
 use super::{
     Config, ExecutionConfig, KeepEvents, KeySource, RaftConfig, ScrubConfig, StorageConfig, TelemetryConfig,
-    collector, email, nodes, oidc, security, tls,
+    collector, email, nodes, oidc, security, shards, tls,
 };
 use crate::zone_data::version_of;
 
@@ -180,6 +180,7 @@ pub(super) fn read(
     let email = email::read(&document.take("email"), directory, errors);
     let telemetry = telemetry(&document.take("telemetry"), errors);
     let zone_data = zone_data(&document.take("time"), directory, errors);
+    let shards = shards::read(&document.take("shards"), cluster.as_deref(), directory, errors);
     Some(Config {
         cluster: cluster?,
         nodes,
@@ -195,6 +196,7 @@ pub(super) fn read(
         execution,
         storage,
         email,
+        shards,
         telemetry,
         zone_data,
         warnings: Vec::new(),
@@ -202,14 +204,16 @@ pub(super) fn read(
     })
 }
 
+pub(super) fn is_cluster_name(text: &str) -> bool {
+    (1..=CLUSTER_NAME_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
 fn cluster(section: &Section, errors: &mut ConfigFieldErrors) -> Option<String> {
-    let is_name = |text: &&str| {
-        (1..=CLUSTER_NAME_BYTES_MAX).contains(&text.len())
-            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-    };
     let allowed = format!("1 to {CLUSTER_NAME_BYTES_MAX} letters, digits, dashes, dots and underscores");
-    Reader { section, errors }
-        .required("name", &allowed, |entry| entry.text().filter(is_name).map(str::to_owned))
+    Reader { section, errors }.required("name", &allowed, |entry| {
+        entry.text().filter(|text| is_cluster_name(text)).map(str::to_owned)
+    })
 }
 
 fn raft(section: &Section, errors: &mut ConfigFieldErrors) -> RaftConfig {

@@ -28,6 +28,7 @@ mod run_error;
 mod scrub;
 pub(crate) mod service_manager;
 mod settings;
+mod shards;
 
 pub(crate) use keys::data_keys;
 pub use run::{DevOptions, ServerOptions, run_dev, run_server};

@@ -50,7 +50,7 @@ use super::retention::{EventRetention, Retention};
 use super::run_error::{RunError, listen_error, system};
 use super::scrub::{Scrub, repair_data_key};
 use super::service_manager::{notify_ready, notify_stopping};
-use super::{allocator, modes};
+use super::{allocator, modes, shards};
 use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls, cancel_key_commands};
 use crate::zone_data::ZoneSources;
 
@@ -327,8 +327,7 @@ async fn serve(
     let keys = watch_token_keys(config.keys.clone(), keys, &node_config.data, changed)
         .map_err(ServeError::Client)?;
     store_migrated_ping_keys(node.service.clone(), &keys);
-    let server =
-        escapement_http::serve(listener, node.service.clone(), keys.clone(), metrics.clone(), options)?;
+    let server = shards::serve_api(&config, listener, &node.service, &keys, &metrics, options)?;
     let certificates = Certificates::watch(tls, server.control());
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone());
     actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run());

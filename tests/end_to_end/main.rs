@@ -94,6 +94,9 @@ mod schedules;
 mod secret_scopes;
 mod secrets;
 mod settings_as_code;
+mod shard_moves;
+mod shard_output;
+mod shard_routing;
 mod shares;
 #[cfg(feature = "oidc")]
 mod sign_in;
@@ -105,6 +108,7 @@ mod targets;
 mod task_commands;
 mod tasks;
 mod tasks_as_code;
+mod tenant_files;
 mod tenants;
 mod test_results;
 mod timers;

@@ -23,6 +23,7 @@ mod request;
 mod router;
 mod routes;
 pub mod server;
+mod shards;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,8 @@ pub use dashboard::OnceLink;
 #[cfg(feature = "oidc")]
 pub use identity_provider::IdentityProvider;
 pub use openapi::tasks_schema;
-pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve};
+pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve, serve_linked};
+pub use shards::link::HttpShardLink;
 
 /// Starts the response to a `PUT`: 201 with `Location` for a new resource, otherwise 200.
 fn put_response(new: bool, location: String) -> HttpResponseBuilder {

@@ -13,6 +13,7 @@ use escapement_domain::agent::AgentRejection;
 use escapement_domain::hook::HookRejection;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::response::Rejection;
+use escapement_domain::shard::ShardRejection;
 use escapement_domain::timer::TimerRejection;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{JsonError, ValidationError};
@@ -173,6 +174,16 @@ impl Problem {
     pub(crate) fn version_mismatch(current: u32) -> Self {
         let detail = format!("the task has version {current}; read it again before retrying");
         Self::new(StatusCode::PRECONDITION_FAILED, "version_mismatch", "Version mismatch", detail)
+    }
+
+    /// The tenant is between two shards.
+    pub(crate) fn tenant_moving() -> Self {
+        Self::transient("tenant_moving", "Tenant moving", ShardRejection::NotHere.to_string())
+    }
+
+    /// The request needs another shard, and has not reached it.
+    pub(crate) fn shard_unavailable(detail: impl Into<String>) -> Self {
+        Self::transient("shard_unavailable", "Shard unavailable", detail)
     }
 
     /// Not ready.
@@ -369,6 +380,7 @@ impl From<ServiceError> for Problem {
                 "Not caught up",
                 "this node is behind the cluster; a change was applied, read it in a moment or from another node",
             ),
+            ServiceError::ShardUnavailable { .. } => Self::shard_unavailable(error.to_string()),
             ServiceError::Cluster(error) => error.into(),
             ServiceError::History(error) => error.into(),
             ServiceError::Stopped { reason } => {
@@ -460,6 +472,8 @@ impl From<Rejection> for Problem {
             Rejection::Agent(AgentRejection::OccurrenceLent, _) => {
                 conflict("occurrence_lent", "Occurrence lent")
             }
+            Rejection::Shard(ShardRejection::NotHere, _) => Self::tenant_moving(),
+            Rejection::Shard(..) => conflict("move_conflict", "Move conflict"),
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),

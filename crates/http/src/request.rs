@@ -30,13 +30,14 @@ use super::path_parameters::{execution_in, parsed_in, task_in, text_in};
 use super::problem::Problem;
 use crate::middleware::entry::Shared;
 use crate::middleware::revocation::Credential;
+use crate::shards::proxy::Journey;
 
 /// The default page size.
 const LIMIT_DEFAULT: usize = 100;
 /// The maximum page size.
 const LIMIT_MAX: usize = 1_000;
 /// Timeout for receiving a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The header with the client's idempotency key.
 pub(crate) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
@@ -129,6 +130,11 @@ impl Call {
         self.correlation_id.clone()
     }
 
+    /// How long the request has waited on another shard, or for a move.
+    pub(crate) fn waited(&self) -> Duration {
+        self.request.extensions().get::<Journey>().map_or(Duration::ZERO, |journey| journey.waited)
+    }
+
     /// The caller of a read.
     pub(crate) fn reader(&self, parameters: &mut Parameters) -> Caller {
         Caller {
@@ -141,7 +147,8 @@ impl Call {
 
     /// The caller of a write, with the idempotency key if there is one.
     pub(crate) fn writer(&self, content: Option<Node<'_>>) -> Result<Caller, Problem> {
-        let idempotency = self.idempotency_key()?.map(|key| {
+        let added = self.request.extensions().get::<Journey>().and_then(|it| it.idempotency_key.clone());
+        let idempotency = self.idempotency_key()?.or(added.as_deref()).map(|key| {
             let canonical = content.map_or_else(String::new, Node::canonical);
             let parts = [
                 self.request.method().as_str(),

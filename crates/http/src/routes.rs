@@ -11,13 +11,14 @@ use escapement_security::Permission::{
     ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,
     ManageSecrets, ManageTokens, OperateTasks, PublishEvents, Read, ReadAgents, Work,
 };
+use escapement_service::shards::IMPORT_BODY_BYTES_MAX;
 
 use super::access::Scope::{
     Closed, Execution, Queue, Queues, Task, Tasks, UnlimitedKeysOnly, Work as QueueWork,
 };
 use super::access::{Access, Requirement, token, token_with_either};
 use super::router::{Address, BODY_BYTES_MAX, Entry};
-use crate::api::access::{api_keys, revoked_tokens, tenants, users};
+use crate::api::access::{api_keys, revoked_tokens, tenant_files, tenant_moves, tenants, users};
 use crate::api::agent_protocol;
 use crate::api::agents::{inventory, join_tokens};
 use crate::api::audit::{self, event_feed, legal_holds};
@@ -187,7 +188,14 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(quotas::list, token_with_either(Read, ManageCluster)),
     operation!(quotas::put, token(ManageCluster, Closed)),
     operation!(quotas::delete, token(ManageCluster, Closed)),
+    operation!(tenant_moves::start, token(ManageCluster, Closed)),
+    operation!(tenant_moves::get, token(ManageCluster, Closed)),
+    operation!(tenant_moves::abort, token(ManageCluster, Closed)),
+    operation!(tenants::list, token(ManageCluster, Closed)),
     operation!(tenants::delete, token(ManageCluster, Closed)),
+    operation!(tenant_files::export, token(ManageCluster, Closed)),
+    operation!(tenant_files::import, token(ManageCluster, Closed), IMPORT_BODY_BYTES_MAX),
+    operation!(tenant_files::resume, token(ManageCluster, Closed)),
     operation!(breakers::list, token(Read, Closed)),
     operation!(breakers::get, token(Read, Closed)),
     operation!(breakers::put, token(ManageQueues, Closed)),
@@ -250,4 +258,5 @@ pub(crate) const OPERATIONS: &[Entry] = &[
     operation!(cluster::reload_configuration, token(ManageCluster, Closed)),
     operation!(cluster::rotate_master_key, token(ManageCluster, Closed)),
     operation!(backup::create, token(ManageCluster, Closed)),
+    crate::shards::link::ROUTE,
 ];

@@ -181,6 +181,21 @@ pub fn serve(
     metrics: Metrics,
     options: ServeOptions,
 ) -> Result<ServerHandle, ServeError> {
+    serve_linked(listener, service, keys, metrics, options, None)
+}
+
+/// As [`serve`]. With a link, requests are forwarded to their tenant's shard.
+///
+/// # Errors
+/// [`ServeError`].
+pub fn serve_linked(
+    listener: TcpListener,
+    service: Service,
+    keys: Keys,
+    metrics: Metrics,
+    options: ServeOptions,
+    shards: Option<crate::HttpShardLink>,
+) -> Result<ServerHandle, ServeError> {
     let ServeOptions { workers, origins, tls, spans, .. } = options;
     let admission = Admission::new(&service, keys, options.requests_per_second, options.once);
     admission.trust_proxies(options.trusted_proxies);
@@ -194,6 +209,7 @@ pub fn serve(
         spans,
         forwarder,
         site,
+        shards,
         open_pages: OpenPages::default(),
         #[cfg(feature = "oidc")]
         identity_provider: Reloadable::new(options.identity_provider),

@@ -97,6 +97,17 @@ pub enum ServiceError {
     /// Not executed: no leader was found in time. Retry.
     #[error("there is no leader to handle the request")]
     NoLeader,
+    /// Not executed: another shard is needed. Retry later.
+    #[error(
+        "shard `{shard}` {}",
+        if *is_refused { "is not linked: `escapement tenant list` shows why" } else { "is not available" }
+    )]
+    ShardUnavailable {
+        /// Its name.
+        shard: Arc<str>,
+        /// Whether the link to it is refused.
+        is_refused: bool,
+    },
     /// Not executed: too many requests are queued. Retry later.
     #[error("too many requests are waiting")]
     Busy,

@@ -62,7 +62,10 @@ impl Service {
         intent: Intent,
     ) -> Result<Committed, ServiceError> {
         let client = self.client(caller, idempotency);
-        let response = self.deps.leader.submit(Submission { client, intent }).await?;
+        let response = match self.shard_settings() {
+            None => self.deps.leader.submit(Submission { client, intent }).await?,
+            Some(_) => Box::pin(self.shard_service().submit_on_shard(Submission { client, intent })).await?,
+        };
         let accepted = response.outcome?;
         self.await_applied(response.index).await?;
         Ok(Committed { index: response.index, accepted })

@@ -15,11 +15,12 @@ use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_domain::activity::{ActivityKind, SignIn};
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, TokenError, bearer};
-use escapement_service::{AuditedAction, Service};
+use escapement_service::{AuditedAction, Service, ServiceError};
 use escapement_telemetry::CorrelationId;
 use governor::clock::Clock;
 use governor::middleware::NoOpMiddleware;
@@ -31,6 +32,7 @@ use super::client_address;
 use crate::dashboard::OnceLink;
 use crate::problem::Problem;
 use crate::router;
+use crate::shards::proxy::Journey;
 
 /// Invalid tokens allowed per address, as a burst and then per minute. The same limit applies to sign-in
 /// steps.
@@ -40,6 +42,9 @@ const TRACKED_CLIENTS_MAX: usize = 10_000;
 /// Minimum interval between this node's attempts to record the use of an API key, until the cluster confirms
 /// it.
 const KEY_USE_RECORD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The holder of a credential, and whether the use of its API key should be recorded.
+type Verified = Result<(Principal, bool), TokenError>;
 
 /// Authenticates requests and enforces rate limits.
 pub(crate) struct Admission {
@@ -126,6 +131,9 @@ impl Admission {
 
     /// The address under which a request is recorded, logged and limited.
     pub(crate) fn client_address(&self, request: &HttpRequest) -> IpAddr {
+        if let Some(journey) = request.extensions().get::<Journey>() {
+            return journey.client;
+        }
         let headers = request.headers();
         client_address::signed(headers, || self.secret_for(client_address::PURPOSE)).unwrap_or_else(|| {
             let peer = request.peer_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
@@ -159,8 +167,49 @@ impl Admission {
 
     /// The holder of a token. An invalid one counts against the limit of the client's address.
     pub(crate) async fn identify(&self, token: &str, request: &HttpRequest) -> Result<Principal, Problem> {
+        let verified = self.verify_on_shards(token).await?;
+        let (principal, should_record) = verified.map_err(|error| self.refuse(request, error))?;
+        if should_record {
+            self.record_key_use(&principal, request);
+        }
+        Ok(principal)
+    }
+
+    /// The tenant of a correctly signed token, which may have been revoked.
+    pub(crate) async fn tenant_in(&self, token: &str) -> Option<String> {
         self.keys.await_key_of(token).await;
-        self.holder_of(token, request).map_err(|error| self.refuse(request, error))
+        Some(self.keys.verify_named(token, self.service.now()).ok()?.0.tenant)
+    }
+
+    /// As [`Admission::verify`], also for a credential whose tenant is on another shard. Counts against no limit.
+    pub(crate) async fn verify_on_shards(&self, token: &str) -> Result<Verified, ServiceError> {
+        self.keys.await_key_of(token).await;
+        self.verify_on_shards_at(token, self.service.now()).await
+    }
+
+    /// As [`Admission::check_again`]. An open request outlasts an outage of its credential's shard.
+    pub(crate) async fn check_again_on_shards(&self, token: &str) -> Result<(), TokenError> {
+        let verified = self.verify_on_shards_at(token, self.service.now().plus(Keys::LEEWAY)).await;
+        verified.map_or(Ok(()), |verified| verified.map(drop))
+    }
+
+    async fn verify_on_shards_at(&self, token: &str, now: Timestamp) -> Result<Verified, ServiceError> {
+        let verified = self.verify(token, now);
+        let shards = self.service.shard_service();
+        if shards.directory().is_none() {
+            return Ok(verified);
+        }
+        Ok(match (ApiKeyText::read(token), verified) {
+            (Some(key), Err(TokenError::UnknownApiKey)) => {
+                Box::pin(shards.check_key_at_home(&key, &self.roles())).await?.map(|holder| (holder, false))
+            }
+            (None, Ok((holder, _))) => {
+                let id = self.keys.verify_named(token, now).ok().and_then(|(_, id)| id);
+                let checked = Box::pin(shards.check_token_at_home(&holder, id)).await;
+                checked.map(|()| (holder, false))
+            }
+            (_, verified) => verified,
+        })
     }
 
     /// Counts a request against `requests_per_second`.
@@ -256,13 +305,12 @@ impl Admission {
 
     /// Verifies an API key, or a JWT as of `now`. Returns the holder and whether the key's use should be
     /// recorded.
-    fn verify(&self, token: &str, now: Timestamp) -> Result<(Principal, bool), TokenError> {
+    fn verify(&self, token: &str, now: Timestamp) -> Verified {
         let Some(key) = ApiKeyText::read(token) else {
             let (principal, name) = self.keys.verify_named(token, now)?;
             self.service.access_service().check_not_revoked(&principal, name.as_deref())?;
-            // No token may belong to the cluster's own tenant.
-            let is_cluster = principal.tenant == CLUSTER_TENANT;
-            return if is_cluster { Err(TokenError::NoTenant) } else { Ok((principal, false)) };
+            let is_reserved = is_reserved_tenant(&principal.tenant);
+            return if is_reserved { Err(TokenError::NoTenant) } else { Ok((principal, false)) };
         };
         let (principal, should_record) = self.service.access_service().holder_of(&key, &self.roles())?;
         self.service.access_service().check_not_revoked(&principal, None)?;
@@ -297,6 +345,11 @@ impl Admission {
             Err(wait) => Problem::rate_limited("too many invalid tokens from this address", wait),
         }
     }
+}
+
+/// Whether a name is that of the cluster's own hash chain or of a copy, to which no credential may belong.
+pub(crate) fn is_reserved_tenant(name: &str) -> bool {
+    name == CLUSTER_TENANT || original_of(name).is_some()
 }
 
 fn correlation_of(request: &HttpRequest) -> Arc<str> {

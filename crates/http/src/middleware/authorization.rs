@@ -22,6 +22,7 @@ use crate::api::agent_protocol;
 use crate::dashboard;
 use crate::problem::Problem;
 use crate::router::{Resource, Route};
+use crate::shards::{proxy, routing};
 
 /// The middleware around every handler.
 pub(crate) async fn guard(
@@ -37,13 +38,30 @@ pub(crate) async fn guard(
         let response = unknown_method(resource, request.request(), &shared).await;
         return Ok(request.into_response(response.unwrap_or_else(HttpResponse::from_error)));
     };
+    let handler = async |request| serve_here(route, request, &shared, &next).await;
+    match &shared.shards {
+        // Boxed, so that a cluster without shards does not pay for the size of this future.
+        Some(link) => Ok(Box::pin(routing::serve(route, request, &shared, link, handler)).await),
+        None => match proxy::refuse_if_forwarded(request.request()) {
+            Ok(()) => handler(request).await,
+            Err(problem) => Ok(request.error_response(problem)),
+        },
+    }
+}
+
+async fn serve_here(
+    route: &Route,
+    request: ServiceRequest,
+    shared: &Data<Shared>,
+    next: &Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
     let access = route.entry.access;
-    let (principal, credential) = match authenticate(access, request.request(), &shared).await {
+    let (principal, credential) = match authenticate(access, request.request(), shared).await {
         Ok(caller) => caller.unzip(),
         Err(error) => return Ok(request.error_response(error)),
     };
     let serve = async |request: ServiceRequest| {
-        let response = match authorize(route, principal, request.request(), &shared).await {
+        let response = match authorize(route, principal, request.request(), shared).await {
             Ok(()) => next.call(request).await?,
             Err(problem) => request.error_response(refusal(access, problem)),
         };
@@ -169,6 +187,6 @@ async fn authorize(
 }
 
 /// A problem in the form that the route's clients read.
-fn refusal(access: Access, problem: Problem) -> Error {
+pub(crate) fn refusal(access: Access, problem: Problem) -> Error {
     if access.is_page() { dashboard::refusal(problem) } else { problem.into() }
 }

@@ -25,6 +25,7 @@ use crate::api::agent_protocol::SYNC_PATH;
 use crate::dashboard::OpenPages;
 use crate::problem::Problem;
 use crate::router;
+use crate::shards::link::{HttpShardLink, LINK_PATH};
 use crate::site::Site;
 
 pub(crate) const CORRELATION_ID: HeaderName = HeaderName::from_static("x-correlation-id");
@@ -41,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) spans: Spans,
     pub(crate) forwarder: Forwarder,
     pub(crate) site: Site,
+    /// The link to the other shards, if there are any.
+    pub(crate) shards: Option<HttpShardLink>,
     /// The pages that listen for changes.
     pub(crate) open_pages: OpenPages,
     /// The identity provider for dashboard sign-in.
@@ -90,7 +93,7 @@ pub(crate) async fn handle_request(
     let traced = RequestSpan::begin(
         &shared.spans,
         traceparent,
-        !request.method().is_safe() && !request.path().ends_with(SYNC_PATH),
+        !request.method().is_safe() && !request.path().ends_with(SYNC_PATH) && request.path() != LINK_PATH,
         (shared.service.entropy(), shared.service.now()),
     );
     let method = router::method_label(request.method());
@@ -102,7 +105,9 @@ pub(crate) async fn handle_request(
     request.extensions_mut().insert(correlation.clone());
     let handling = shared.site.scope(RequestSpan::during(traced.as_ref(), next.call(request)));
     let mut response = handling.await?.map_into_boxed_body();
-    shared.site.add_base_to_location(response.headers_mut());
+    if !forwarding::is_relayed(&response) {
+        shared.site.add_base_to_location(response.headers_mut());
+    }
     log_request(&response, &correlation, &shared.admission);
     if response.status() == StatusCode::FORBIDDEN
         && let Some(principal) = response.request().extensions().get::<Principal>()

@@ -181,11 +181,11 @@ pub(crate) fn is_relayed(response: &ServiceResponse<BoxBody>) -> bool {
 }
 
 /// Marks a response relayed from another node.
-struct Relayed;
+pub(crate) struct Relayed;
 
 /// The path and query for another node, built from the matched route. The client's own spelling could reach
 /// another route there: a URL parser resolves dot segments and reads `\` as `/`.
-fn target(request: &HttpRequest) -> Option<String> {
+pub(crate) fn target(request: &HttpRequest) -> Option<String> {
     let mut target = String::new();
     for segment in router::matched(request)?.pattern.split('/').skip(1) {
         target.push('/');

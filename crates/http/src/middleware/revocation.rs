@@ -48,7 +48,7 @@ impl Credential {
     async fn invalidated(self) -> TokenError {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if let Err(error) = self.check() {
+            if let Err(error) = Box::pin(self.shared.admission.check_again_on_shards(&self.token)).await {
                 return error;
             }
         }

@@ -122,6 +122,7 @@ impl Api {
     fn assemble(keys: Keys, requests_per_second: Option<NonZeroU32>, site: Site) -> Self {
         let node = TestNode::start();
         let shared = Shared {
+            shards: None,
             spans: Spans::default(),
             open_pages: OpenPages::default(),
             service: node.service.clone(),

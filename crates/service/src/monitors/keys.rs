@@ -73,7 +73,7 @@ fn task_keys(secret: &[u8; 32], id: TaskId, generation: u32) -> Result<TaskPingK
 }
 
 /// The task of a signed key whose code is right.
-fn signed_task(secret: &[u8; 32], key: &str) -> Option<TaskId> {
+pub(crate) fn signed_task(secret: &[u8; 32], key: &str) -> Option<TaskId> {
     let (id, given) = key.split_at_checked(TASK_ID_LENGTH)?;
     let task = TaskId(u128::from_str_radix(id, 16).ok()?);
     is_code_of(secret, &task.0.to_be_bytes(), given).then_some(task)

@@ -7,6 +7,7 @@ mod queued_pings;
 mod tail;
 mod views;
 
+pub(crate) use self::keys::signed_task;
 pub use self::keys::{PING_SECRET_PURPOSE, PingTarget, TENANT_KEY_LENGTH, TaskPingKeys};
 pub use self::overview::{MonitorOverview, MonitorQuery, OVERVIEW_MONITORS_MAX};
 pub use self::pings::{PING_BODY_BYTES_MAX, PingReport, ping_caller};

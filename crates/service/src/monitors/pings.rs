@@ -73,7 +73,7 @@ pub fn ping_caller(tenant: &str, correlation_id: Arc<str>) -> Caller {
 }
 
 /// The name of the tenant that has a task.
-pub(super) fn tenant_of(replica: &Replica, id: TaskId) -> Option<Arc<str>> {
+pub(crate) fn tenant_of(replica: &Replica, id: TaskId) -> Option<Arc<str>> {
     let mut tenants = (0..).map(TenantId).zip(replica.tenants());
     tenants.find(|(number, _)| replica.task(*number, id).is_some()).map(|(_, tenant)| tenant.name.clone())
 }

@@ -15,6 +15,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::response::Rejection;
+use escapement_domain::shard::original_of;
 use escapement_executor::{CallbackMessage, CallbackResponse, CallbackStatus, LeaseToken};
 use escapement_security::Principal;
 use futures::future::BoxFuture;
@@ -154,7 +155,7 @@ impl WorkerService<'_> {
         token: LeaseToken,
         report_body: CallbackMessage,
     ) -> Result<(CallbackResponse, u64), ServiceError> {
-        let response = self.deps.callbacks.say(execution, token, report_body).await;
+        let response = self.shard_service().pass_callback(execution, token, report_body).await;
         let is_unresponsive = response.is_none();
         let was_good = self.deps.callbacks.was_good(execution, token);
         match response {
@@ -194,7 +195,8 @@ impl WorkerService<'_> {
             return Ok(open);
         }
         self.await_history(Consistency::Linearizable).await?;
-        for (number, name) in (0..).map(TenantId).zip(tenants) {
+        for (number, name) in (0..).map(TenantId).zip(tenants).filter(|(_, name)| original_of(name).is_none())
+        {
             if let Some(row) = self.deps.read_models.execution(number, execution)? {
                 return Ok(Some((name, row.task)));
             }

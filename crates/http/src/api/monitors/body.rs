@@ -7,7 +7,7 @@ use escapement_service::monitors::OutputTail;
 use futures::StreamExt as _;
 
 /// The longest wait for a body. The ping is then recorded with the part that has arrived.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the end of a body as text. A body that breaks off or stalls does not fail the ping.
 pub(super) async fn tail_of(mut payload: Payload) -> String {

@@ -1,6 +1,6 @@
 //! Jobs that run elsewhere and report by pings.
 
-mod body;
+pub(crate) mod body;
 pub(crate) mod ping_keys;
 pub(crate) mod pings;
 

@@ -34,7 +34,9 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
-    let request = input::lease_request(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
+    let mut request = input::lease_request(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
+    request.wait.0 =
+        request.wait.0.saturating_sub(u64::try_from(call.waited().as_millis()).unwrap_or(u64::MAX));
     let leased = call
         .service
         .worker_service()

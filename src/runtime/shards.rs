@@ -1,0 +1,55 @@
+//! Starts the HTTP server, linked to the other shards if the configuration has any.
+
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use escapement_domain::record::Hash;
+use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
+use escapement_security::Keys;
+use escapement_service::Service;
+use escapement_service::shards::ShardSettings;
+use escapement_telemetry::Metrics;
+
+use super::run_error::{RunError, system};
+use crate::config::{Config, KeySource};
+
+/// The link comes first, so that no request creates a tenant without the directory.
+pub(super) fn serve_api(
+    config: &Config,
+    listener: TcpListener,
+    service: &Service,
+    keys: &Keys,
+    metrics: &Metrics,
+    options: ServeOptions,
+) -> Result<ServerHandle, RunError> {
+    let link = connect(config, service, keys.clone())?;
+    Ok(serve_linked(listener, service.clone(), keys.clone(), metrics.clone(), options, link)?)
+}
+
+fn connect(config: &Config, service: &Service, keys: Keys) -> Result<Option<HttpShardLink>, RunError> {
+    let Some(shards) = &config.shards else { return Ok(None) };
+    let key = shards.load_key().map_err(system("cannot use shards.key_file"))?;
+    let source = config.keys.clone();
+    let settings = ShardSettings {
+        directory: shards.directory.clone(),
+        assign_to: shards.assign_to.clone(),
+        urls: shards.clusters.clone(),
+        token_keys: Arc::new(move || fingerprint(&keys, &source)),
+    };
+    let link = HttpShardLink::new(service, &config.cluster, &key, settings, shards.ca_file.as_deref())?;
+    service.shard_service().connect(Arc::new(link.clone()));
+    Ok(Some(link))
+}
+
+/// Identifies the signing key, or else the source of the public keys.
+fn fingerprint(keys: &Keys, source: &KeySource) -> Hash {
+    match (keys.secret_for("shard fingerprint"), source) {
+        (Some(secret), _) => Hash::of(&secret),
+        (None, KeySource::KeySetUrl(url)) => Hash::of(url.as_str().as_bytes()),
+        (None, KeySource::KeyFile(path) | KeySource::KeySetFile(path)) => {
+            let mut contents = std::fs::read(path).unwrap_or_default();
+            contents.retain(|byte| !byte.is_ascii_whitespace());
+            Hash::of(&contents)
+        }
+    }
+}
