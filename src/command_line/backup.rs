@@ -96,12 +96,29 @@ pub(super) fn unusable(path: &Path) -> impl Fn(BackupError) -> Failure {
 async fn create(client: &Client, path: &Path) -> Result<(Manifest, u64), Failure> {
     let unwritable = |error: std::io::Error| Failure::file("write", path, &error);
     let mut file = NewFile::begin(path).map_err(unwritable)?;
-    let request = Request::get(["api", "cluster", "backup"]).timeout(READ_TIMEOUT);
-    let mut response = client.begin(&request).await?;
-    let interrupted = |reason: String| {
-        Failure::stopped(format!("the backup was interrupted: {reason}"))
-            .advise("retry, or use another node with --address; see the node's log for details")
-    };
+    let bytes =
+        download(client, Request::get(["api", "cluster", "backup"]), "backup", &mut file, path).await?;
+    let written = file.sync().map_err(unwritable)?;
+    let backup = Backup::open(written).map_err(|error| interruption("backup", &error.to_string()))?;
+    file.publish().map_err(unwritable)?;
+    Ok((backup.manifest().clone(), bytes))
+}
+
+fn interruption(what: &str, reason: &str) -> Failure {
+    Failure::stopped(format!("the {what} was interrupted: {reason}"))
+        .advise("retry, or use another node with --address; see the node's log for details")
+}
+
+/// Streams a response into the file that will be named `path`, and returns its size.
+pub(super) async fn download(
+    client: &Client,
+    request: Request,
+    what: &str,
+    file: &mut NewFile,
+    path: &Path,
+) -> Result<u64, Failure> {
+    let mut response = client.begin(&request.timeout(READ_TIMEOUT)).await?;
+    let interrupted = |reason: String| interruption(what, &reason);
     let mut bytes = 0;
     loop {
         let chunk = tokio::time::timeout(READ_TIMEOUT, response.chunk()).await;
@@ -111,13 +128,10 @@ async fn create(client: &Client, path: &Path) -> Result<(Manifest, u64), Failure
             Ok(None) => break,
             Err(error) => return Err(interrupted(damage(client).await.unwrap_or_else(|| error.to_string()))),
         };
-        file.write_all(&chunk).map_err(unwritable)?;
+        file.write_all(&chunk).map_err(|error| Failure::file("write", path, &error))?;
         bytes += chunk.len() as u64;
     }
-    let written = file.sync().map_err(unwritable)?;
-    let backup = Backup::open(written).map_err(|error| interrupted(error.to_string()))?;
-    file.publish().map_err(unwritable)?;
-    Ok((backup.manifest().clone(), bytes))
+    Ok(bytes)
 }
 
 fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Result<(Manifest, u64), Failure> {

@@ -170,6 +170,9 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
 
 /// Returns why a queued execution is waiting, as a code and an explanation.
 pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, String) {
+    if replica.queue().is_suspended(open.tenant) {
+        return ("tenant_paused", "waiting for its imported tenant to be resumed (`tenant resume`)".into());
+    }
     let requirement = &open.rules.requirement;
     let offer = offer(requirement);
     let for_host = |needs| match obstacle(open.tenant, needs, replica) {

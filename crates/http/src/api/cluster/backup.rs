@@ -30,19 +30,27 @@ pub(crate) async fn create(call: Call) -> Result<HttpResponse, Problem> {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let contents = call.service.cluster_service().backup(&caller).await?;
+    Ok(streamed("backup", move |client| contents.write_to(client)))
+}
+
+/// Responds with the file that `write` produces on a separate thread; `what` names it in the log.
+pub(crate) fn streamed(
+    what: &'static str,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+) -> HttpResponse {
     let (chunks, written) = mpsc::channel(BUFFERED_CHUNKS);
     actix_web::rt::spawn(async move {
         let mut client = ResponseWriter(chunks.clone());
-        let outcome = web::block(move || contents.write_to(&mut client)).await;
+        let outcome = web::block(move || write(&mut client)).await;
         if let Err(error) = outcome.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            tracing::warn!(%error, "backup aborted");
-            // Abort the response so that it is not mistaken for a complete backup. Sending fails only if the
+            tracing::warn!(%error, "{what} aborted");
+            // Abort the response so that it is not mistaken for a complete file. Sending fails only if the
             // client has disconnected.
             let _ = chunks.send(Err(error)).await;
         }
     });
     let body = stream::unfold(written, |mut written| async move { Some((written.recv().await?, written)) });
-    Ok(HttpResponse::Ok().content_type("application/octet-stream").streaming(body))
+    HttpResponse::Ok().content_type("application/octet-stream").streaming(body)
 }
 
 /// Adapts the response channel to `Write`.

@@ -1,0 +1,233 @@
+//! Imports a tenant step by step, and ends the pause in which it starts.
+//!
+//! The client takes the role of the source of a move. A node keeps nothing between steps, so any node can serve each
+//! one, and each can be repeated.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::response::Rejection;
+use escapement_domain::security::EncryptedKind;
+use escapement_domain::shard::{
+    ArrivalStatus, COMMAND_BYTES_MAX, FORMAT, Place, ShardRejection, ShardRequest, ShardStep,
+};
+use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
+use escapement_security::{Permission, SUBJECT_BYTES_MAX};
+use utoipa::ToSchema;
+
+use super::ShardService;
+use super::export::{active_number, is_reserved};
+use super::export_file::decode_step;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::secrets::key_rotation::{UndecryptableValue, decryption_error};
+
+/// The size of a request with the largest step in Base64.
+pub const IMPORT_BODY_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
+/// How often, and at which interval, a step is repeated while the leader's clock is behind the export. Together they
+/// exceed the difference at which the import is refused.
+const CLOCK_POLLS: u32 = 24;
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+request_body! {
+    /// One step of an import.
+    #[derive(Debug, ToSchema)]
+    pub struct ImportStep("a step of an import") {
+        /// The epoch from the response to the first step. The first step has none.
+        epoch: Option<u64> = optional(read::integer(1..=u64::MAX)),
+        /// The decrypted content of the export's next frame, in Base64.
+        step: String = required(read::text(1..=IMPORT_BODY_BYTES_MAX)),
+    }
+}
+
+impl ImportStep {
+    /// Parses a request body.
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    pub fn parse(node: Node<'_>) -> Result<Self, Vec<ValidationError>> {
+        read::document(node, Self::read)
+    }
+}
+
+/// The state of an import after a step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportView {
+    /// The epoch of the import.
+    pub epoch: u64,
+    /// Whether the tenant now exists.
+    pub is_complete: bool,
+    /// Once it is complete, the tenant's values that this node cannot decrypt.
+    pub undecryptable: Vec<UndecryptableValue>,
+}
+
+fn invalid(pointer: &str, detail: impl Into<String>) -> ServiceError {
+    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail: detail.into() }] }
+}
+
+fn conflict(reason: impl Into<String>) -> ServiceError {
+    ServiceError::Unprepared { reason: reason.into() }
+}
+
+/// The status of an import that is in progress or complete.
+fn import_status(replica: &Replica, tenant: &str, epoch: u64) -> Result<ArrivalStatus, ServiceError> {
+    match (replica.arrival_status(tenant, epoch), replica.place(tenant)) {
+        (ArrivalStatus::Refused(reason), _) => Err(conflict(format!("the import was refused: {reason}"))),
+        (ArrivalStatus::Unknown, _) => Err(conflict(format!("no import with epoch {epoch} was started"))),
+        (ArrivalStatus::Superseded, _) => {
+            Err(conflict("a later import or move of the tenant replaced this import"))
+        }
+        (status, Place::Arriving(arrival)) if arrival.from.is_none() => Ok(status),
+        (status, Place::Here) => Ok(status),
+        _ => Err(conflict("the tenant is being moved to this cluster")),
+    }
+}
+
+/// The state machine ignores a step that is out of order, which must not look like success to the client.
+fn check_applied(replica: &Replica, request: &ShardRequest) -> Result<(), ServiceError> {
+    let is_applied = match (&request.step, import_status(replica, &request.tenant, request.epoch)?) {
+        (ShardStep::Prepare { .. }, ArrivalStatus::Copying(_))
+        | (ShardStep::TakeOver, ArrivalStatus::TakenOver(_)) => true,
+        (ShardStep::Copy { records, .. }, ArrivalStatus::Copying(head)) => {
+            records.last().is_some_and(|last| last.header.sequence <= head.sequence)
+        }
+        (ShardStep::Announce(manifest), _) => {
+            matches!(replica.place(&request.tenant), Place::Arriving(arrival) if arrival.manifest == Some(*manifest))
+        }
+        (ShardStep::Stage(index, _), ArrivalStatus::Staging(parts)) => *index < parts,
+        _ => false,
+    };
+    if is_applied {
+        Ok(())
+    } else {
+        Err(conflict("the step is out of order, or another import is in progress"))
+    }
+}
+
+impl ShardService<'_> {
+    /// Applies the next step of an export. The first one starts a new epoch, which discards an unfinished import.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn import_step(
+        self,
+        caller: &Caller,
+        tenant: &str,
+        input: ImportStep,
+    ) -> Result<ImportView, ServiceError> {
+        caller.may(Permission::ManageCluster)?;
+        let bytes = STANDARD.decode(&input.step).map_err(|_| invalid("/step", "expected Base64"))?;
+        let step = decode_step(&bytes).map_err(|error| invalid("/step", error.to_string()))?;
+        self.require_format(FORMAT, "imports of tenants").await?;
+        self.barrier().await?;
+        let epoch = match (&step, input.epoch) {
+            (ShardStep::Prepare { from: None, .. }, None) => self.next_import_epoch(tenant).await?,
+            (ShardStep::Prepare { from: None, .. }, Some(_)) => {
+                return Err(invalid("/epoch", "the first step has no epoch"));
+            }
+            (
+                ShardStep::Copy { .. } | ShardStep::Announce(_) | ShardStep::Stage(..) | ShardStep::TakeOver,
+                epoch,
+            ) => {
+                let epoch =
+                    epoch.ok_or_else(|| invalid("/epoch", "`epoch` is required after the first step"))?;
+                self.deps.machine.read(|replica| import_status(replica, tenant, epoch))?;
+                epoch
+            }
+            _ => return Err(invalid("/step", "this step is not part of an export")),
+        };
+        let is_complete = step == ShardStep::TakeOver;
+        let request = ShardRequest { tenant: tenant.into(), epoch, step };
+        self.commit_import_step(caller, &request).await?;
+        self.deps.machine.read(|replica| check_applied(replica, &request))?;
+        let undecryptable = if is_complete { self.undecryptable_values(tenant) } else { Vec::new() };
+        if !undecryptable.is_empty() {
+            let values = undecryptable.len();
+            tracing::warn!(
+                tenant,
+                values,
+                "an imported tenant has secrets, channels or hooks that cannot be decrypted"
+            );
+        }
+        Ok(ImportView { epoch, is_complete, undecryptable })
+    }
+
+    /// Ends the pause of an imported tenant, and returns whether it was paused. With `with_tasks`, the tasks that the
+    /// import paused are resumed too. If the call is interrupted, call it again.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn resume_tenant(
+        self,
+        caller: &Caller,
+        tenant: &str,
+        with_tasks: bool,
+    ) -> Result<bool, ServiceError> {
+        caller.may(Permission::ManageCluster)?;
+        self.barrier().await?;
+        self.check_directory(tenant).await?;
+        let is_paused = |replica: &Replica| {
+            active_number(replica, tenant).map(|number| replica.queue().is_suspended(number))
+        };
+        let request =
+            ShardRequest { tenant: tenant.into(), epoch: 0, step: ShardStep::Resume { with_tasks } };
+        let mut was_paused = false;
+        while self.deps.machine.read(is_paused)? {
+            was_paused = true;
+            self.commit_import_step(caller, &request).await?;
+        }
+        Ok(was_paused)
+    }
+
+    async fn next_import_epoch(self, tenant: &str) -> Result<u64, ServiceError> {
+        if is_reserved(tenant) || tenant.len() > SUBJECT_BYTES_MAX || tenant.contains(char::is_control) {
+            return Err(invalid("", format!("`{}` cannot be the name of a tenant", shown(tenant))));
+        }
+        let epoch = self.deps.machine.read(|replica| match (active_number(replica, tenant), replica.place(tenant)) {
+            (Ok(_), _) => Err(conflict(format!(
+                "this cluster already has a tenant `{tenant}`; to replace it, first run `escapement tenant delete {tenant}`"
+            ))),
+            (Err(error), Place::Elsewhere(_) | Place::HandedOver(_)) => Err(error),
+            _ => Ok(replica.epoch(tenant) + 1),
+        })?;
+        self.claim_name(tenant).await?;
+        Ok(epoch)
+    }
+
+    async fn commit_import_step(self, caller: &Caller, request: &ShardRequest) -> Result<(), ServiceError> {
+        // The caller's own tenant may be the one that does not exist yet.
+        let mut author = caller.clone();
+        author.principal.tenant = CLUSTER_TENANT.into();
+        for _ in 0..CLOCK_POLLS {
+            match self.commit(&author, request.clone()).await {
+                Err(ServiceError::Rejected(Rejection::Shard(ShardRejection::ClockBehind, _))) => {
+                    tokio::time::sleep(CLOCK_POLL_INTERVAL).await;
+                }
+                outcome => return outcome,
+            }
+        }
+        Err(Rejection::from(ShardRejection::ClockBehind).into())
+    }
+
+    fn undecryptable_values(self, tenant: &str) -> Vec<UndecryptableValue> {
+        let values: Vec<_> = self.deps.machine.read(|replica| {
+            let number = replica.tenant_number(tenant);
+            let own = replica
+                .encrypted_values()
+                .filter(|(owner, .., value)| Some(*owner) == number && value.ciphertext().is_some());
+            own.map(|(_, kind, name, value)| (kind, name.clone(), value.clone())).collect()
+        });
+        let undecryptable = values.into_iter().filter_map(|(kind, name, value)| {
+            let place = match kind {
+                EncryptedKind::Secret => crate::secrets::service::place(tenant, &name),
+                EncryptedKind::Channel => crate::notifications::service::place(tenant, &name),
+                EncryptedKind::Hook(_) => crate::hooks::place(tenant, &name),
+            };
+            let reason = decryption_error(&value, self.deps.vault.open(&place, &value).err()?);
+            Some(UndecryptableValue { tenant: tenant.into(), kind, name, reason })
+        });
+        undecryptable.collect()
+    }
+}
