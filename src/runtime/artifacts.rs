@@ -11,6 +11,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
 use escapement_actors::projection::Projections;
+use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
@@ -121,6 +122,13 @@ impl ArtifactUpkeep {
         if deleted_at.is_some_and(|deleted_at| key.token <= deleted_at) {
             return true;
         }
+        let is_copy = self
+            .machine
+            .read(|state| state.tenant_name(key.tenant).is_some_and(|it| original_of(it).is_some()));
+        // The files of an aborted arrival can be ahead of its records.
+        if is_copy && self.machine.read(|state| state.is_gone(key.tenant)) {
+            return true;
+        }
         if cutoff.is_none_or(|cutoff| stored_at >= cutoff) {
             return false;
         }
@@ -128,7 +136,9 @@ impl ArtifactUpkeep {
         let Ok(row) = self.projections.execution(key.tenant, key.execution) else { return false };
         self.machine.read(|state| {
             let is_open = row.is_some_and(|row| state.execution(row.run()).is_some());
-            !is_open && !state.legal_holds().covers_task(key.tenant, key.task)
+            // During a move, the open runs and legal holds may be in the state of the other shard.
+            let is_in_transit = is_copy && state.is_moving(key.tenant);
+            !is_open && !is_in_transit && !state.legal_holds().covers_task(key.tenant, key.task)
         })
     }
 }

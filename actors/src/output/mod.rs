@@ -5,6 +5,7 @@
 //! crash loses unflushed output.
 
 mod packs;
+mod transfer;
 mod uploaded;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use crate::persistence::damage::DamageList;
 use crate::persistence::keys;
 use crate::ports::{Files, OutputChunk, OutputSink, OutputStore, OutputStream, Storage, Write};
 use packs::{LOST, Packs};
+pub use transfer::{OutputBatch, OutputPosition};
 pub use uploaded::UploadedOutput;
 
 /// Default limit on the output kept per attempt, in bytes.

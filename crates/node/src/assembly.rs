@@ -497,6 +497,7 @@ impl Core {
             read_models: Arc::new(self.projections.clone()),
             outputs: Arc::new(NodeOutputs::new(
                 self.node,
+                self.group.clone(),
                 self.projections.clone(),
                 self.transport.clone(),
                 environment.artifacts.clone(),

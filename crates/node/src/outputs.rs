@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
 use escapement_actors::projection::{OutputPage, Projections};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_raft::Transport;
+use escapement_raft::{Group, Transport};
 use escapement_service::Outputs;
 use escapement_service::read_models::{HistoryError, OutputQuery};
 use futures::StreamExt as _;
@@ -30,6 +31,7 @@ const ARTIFACT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Attempt output on any node.
 pub(crate) struct NodeOutputs {
     node: NodeId,
+    group: Group,
     projections: Projections,
     transport: Arc<dyn Transport>,
     artifacts: Option<Arc<dyn ArtifactStore>>,
@@ -42,11 +44,12 @@ impl NodeOutputs {
     /// Reads local output directly, and fetches other output through `transport`.
     pub(crate) fn new(
         node: NodeId,
+        group: Group,
         projections: Projections,
         transport: Arc<dyn Transport>,
         artifacts: Option<Arc<dyn ArtifactStore>>,
     ) -> Self {
-        Self { node, projections, transport, artifacts, unresponsive: Arc::default() }
+        Self { node, group, projections, transport, artifacts, unresponsive: Arc::default() }
     }
 }
 
@@ -90,6 +93,23 @@ impl Outputs for NodeOutputs {
                 unresponsive.lock().insert(range.node);
             }
             Err(error)
+        })
+    }
+
+    fn nodes(&self) -> Vec<NodeId> {
+        self.group.status().members.keys().copied().map(NodeId).collect()
+    }
+
+    fn read_batch(&self, node: NodeId, from: Vec<OutputPosition>) -> BoxFuture<'_, Option<OutputBatch>> {
+        Box::pin(async move {
+            if node == self.node {
+                return Some(self.projections.output().read_batch(&from));
+            }
+            let request = PeerRequest::OutputBatch { from, since: Since };
+            match request.send(&*self.transport, node, FETCH_TIMEOUT).await? {
+                Reply::OutputBatch { batch, .. } => Some(batch),
+                _ => None,
+            }
         })
     }
 

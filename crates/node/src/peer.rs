@@ -9,6 +9,7 @@ use bytes::Bytes;
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
+use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::OutputCursor;
 use escapement_domain::codec::{self, CodecError, Since};
@@ -72,6 +73,8 @@ pub(crate) enum PeerRequest {
     Artifacts { range: ArtifactRange, since: Since<19> },
     /// To the leader: the heartbeats and updates of agents.
     Agents { batch: AgentBatch, since: Since<20> },
+    /// To any node: its output of many attempts, whose tenant moves to another shard.
+    OutputBatch { from: Vec<OutputPosition>, since: Since<22> },
 }
 
 /// A reply from a peer.
@@ -118,6 +121,8 @@ pub(crate) enum Reply {
     Artifacts { content: Result<Bytes, ArtifactReadError>, since: Since<19> },
     /// To the heartbeats and updates of agents.
     Agents { reply: Result<AgentBatchReply, SubmitError>, since: Since<20> },
+    /// The output of many attempts.
+    OutputBatch { batch: OutputBatch, since: Since<22> },
 }
 
 impl PeerRequest {

@@ -139,6 +139,9 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::Artifacts { range, since } => {
                     Reply::Artifacts { content: read_stored(artifacts, range).await.map(Bytes::from), since }
                 }
+                PeerRequest::OutputBatch { from, since } => {
+                    Reply::OutputBatch { batch: projections.output().read_batch(&from), since }
+                }
                 PeerRequest::Clock => Reply::Clock(clock.now()),
                 PeerRequest::ZoneData => Reply::ZoneData(zone_data_version().to_owned()),
                 PeerRequest::ZoneDataSource { .. } => Reply::ZoneDataSource(zone_data_source().to_owned()),

@@ -7,6 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
 use escapement_actors::projection::{
     DamagedPart, Failure, HashChainError, HashChainErrorKind, Projections, PruneGuard,
@@ -258,6 +259,14 @@ pub trait Outputs: Send + Sync + 'static {
     /// Reads a part of an attempt's artifacts: locally, from the node that ran it, or from the archive.
     fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
         async move { Err(ArtifactReadError::Gone(range.node)) }.boxed()
+    }
+    /// The members of the cluster. Any of them may store the files of a tenant that came from another shard.
+    fn nodes(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+    /// Reads the output of many attempts from one node; `None` if it does not respond.
+    fn read_batch(&self, _node: NodeId, _from: Vec<OutputPosition>) -> BoxFuture<'_, Option<OutputBatch>> {
+        async { None }.boxed()
     }
 }
 

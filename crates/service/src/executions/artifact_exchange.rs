@@ -84,19 +84,21 @@ impl InputFinder<'_> {
     /// An open step, and the positions of its ancestors that keep files.
     fn sources(&self, execution: ExecutionId) -> Option<(StepOfRun, BTreeSet<usize>)> {
         self.service.deps.machine.read(|replica| {
-            let open = replica.execution(execution)?;
+            let attempt = replica.attempt(execution)?;
+            let open = attempt.open;
             let Occurrence::Step { run, round, step, .. } = open.occurrence else { return None };
-            let (_, state, planned) = replica.step_of(open)?;
+            let (_, state, planned) = attempt.state.step_of(open)?;
             let keeps = |at: &usize| state.plan().steps[*at].step.action().is_some_and(keeps_files);
             let sources = planned.ancestors.iter().copied().filter(keeps).collect();
-            Some((StepOfRun { tenant: open.tenant, run, round, step }, sources))
+            Some((StepOfRun { tenant: attempt.tenant, run, round, step }, sources))
         })
     }
 
     /// Whether an open step handles failures, as a clean-up does. A lost file must not keep it from running.
     fn runs_after_failures(&self, execution: ExecutionId) -> bool {
         let when = self.service.deps.machine.read(|replica| {
-            let (_, _, planned) = replica.step_of(replica.execution(execution)?)?;
+            let attempt = replica.attempt(execution)?;
+            let (_, _, planned) = attempt.state.step_of(attempt.open)?;
             Some(planned.step.when)
         });
         matches!(when, Some(When::Always | When::Failed))
@@ -141,8 +143,7 @@ impl ArtifactExchange for NodeExchange {
     }
 
     fn create(&self, order: &AttemptOrder) -> Result<Box<dyn ArtifactWriter>, String> {
-        let tenant =
-            self.service.deps.machine.read(|replica| Some(replica.execution(order.execution)?.tenant));
+        let tenant = self.service.deps.machine.read(|replica| Some(replica.attempt(order.execution)?.tenant));
         let tenant = tenant.ok_or(NOT_GRANTED)?;
         Ok(self.store.create(ArtifactKey {
             tenant,

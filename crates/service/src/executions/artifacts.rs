@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 use super::ExecutionService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::{AttemptRow, AttemptWorker, ExecutionRow, HistoryError, Outputs};
+use crate::read_models::{AttemptRow, AttemptWorker, ExecutionRow, HistoryError};
 
 /// Chunks of one file that are requested at once. They share a connection with the node's lease renewals.
 const CHUNKS_IN_FLIGHT: usize = 2;
@@ -40,7 +40,7 @@ pub struct ArtifactView {
     pub step: Option<Arc<str>>,
     /// The item's position in the step's matrix, from 0.
     pub item: Option<u32>,
-    /// The node that stores it.
+    /// The node that stored it when its attempt ended.
     pub node: NodeId,
     /// The attempt.
     pub key: ArtifactKey,
@@ -142,7 +142,10 @@ impl ArtifactView {
     }
 
     /// Nothing is read until the stream is polled.
-    fn content(&self, outputs: Arc<dyn Outputs>) -> ArtifactContent {
+    fn content<F>(&self, read_range: impl Fn(ArtifactRange) -> F + Send + 'static) -> ArtifactContent
+    where
+        F: Future<Output = Result<Vec<u8>, ArtifactReadError>> + Send + 'static,
+    {
         let Artifact { bytes, sha256, .. } = self.artifact;
         let node = self.node;
         let mut digest = Sha256::new();
@@ -157,7 +160,7 @@ impl ArtifactView {
             Ok(Bytes::from(chunk))
         };
         let read = move |range| {
-            let reading = outputs.read_artifacts(range);
+            let reading = read_range(range);
             async move { Ok((range, reading.await?)) }
         };
         let chunks = stream::iter(self.ranges()).map(read).buffered(CHUNKS_IN_FLIGHT);
@@ -235,7 +238,11 @@ impl ExecutionService<'_> {
     /// Streams an artifact from the node that has it. The caller checks permissions.
     #[must_use]
     pub fn artifact_content(self, view: &ArtifactView) -> ArtifactContent {
-        view.content(self.deps.outputs.clone())
+        let service = self.0.clone();
+        view.content(move |range| {
+            let service = service.clone();
+            async move { service.shard_service().read_artifacts(range).await }
+        })
     }
 
     /// Reads a whole artifact into memory. The caller checks permissions and the size.
@@ -251,31 +258,17 @@ impl ExecutionService<'_> {
 #[cfg(test)]
 mod tests {
     use escapement_domain::identifier::{TaskId, TenantId};
-    use futures::future::BoxFuture;
+    use futures::future::{Ready, ready};
 
     use super::*;
-    use crate::read_models::{OutputPage, OutputQuery};
 
-    /// The stored bytes of one attempt.
-    struct Stored(Vec<u8>);
-
-    impl Outputs for Stored {
-        fn read(&self, _: OutputQuery) -> BoxFuture<'static, Result<OutputPage, HistoryError>> {
-            Box::pin(async { Err(HistoryError::Elsewhere) })
-        }
-
-        fn growth(&self, _: ExecutionId, _: NodeId) -> BoxStream<'static, ()> {
-            stream::pending().boxed()
-        }
-
-        fn read_artifacts(
-            &self,
-            range: ArtifactRange,
-        ) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
+    /// Reads the stored bytes of one attempt.
+    fn reader(stored: Vec<u8>) -> impl Fn(ArtifactRange) -> Ready<Result<Vec<u8>, ArtifactReadError>> {
+        move |range| {
             let chunk = u64::from(ARTIFACT_CHUNK_BYTES);
             assert!(range.offset % chunk + u64::from(range.bytes) <= chunk, "{range:?}");
             let from = usize::try_from(range.offset).expect("small");
-            Box::pin(std::future::ready(Ok(self.0[from..from + range.bytes as usize].to_vec())))
+            ready(Ok(stored[from..from + range.bytes as usize].to_vec()))
         }
     }
 
@@ -288,11 +281,11 @@ mod tests {
         let mut stored = files.concat();
         for (view, file) in views.iter().zip(&files) {
             let chunks: Vec<Bytes> =
-                view.content(Arc::new(Stored(stored.clone()))).try_collect().await.expect("intact");
+                view.content(reader(stored.clone())).try_collect().await.expect("intact");
             assert!(chunks.concat() == *file);
         }
         stored[100] = 0;
-        let chunks: Vec<_> = views[2].content(Arc::new(Stored(stored))).collect().await;
+        let chunks: Vec<_> = views[2].content(reader(stored)).collect().await;
         assert!(matches!(&chunks[..], [Ok(_), Ok(_), Err(error)] if error.to_string().contains("digest")));
         let error = views[2].unavailable(ArtifactReadError::Failed("bad checksum".into())).to_string();
         assert!(error.starts_with("the artifact `file` is damaged or missing on node 1"), "{error}");

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::shard::ShardRejection;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
@@ -58,6 +59,8 @@ pub struct OutputFollower {
     growth: Option<((u32, NodeId), BoxStream<'static, ()>)>,
     /// The attempt and node that were read last.
     source: Option<(u32, NodeId)>,
+    /// The attempt whose output was read as it was uploaded again after a move of the tenant.
+    uploaded_again: Option<u32>,
     /// The attempt whose node was already reported as unreachable.
     unreachable: Option<u32>,
     /// Whether the caller gets a notice in place of the output.
@@ -91,6 +94,7 @@ impl ExecutionService<'_> {
             after,
             growth: None,
             source: None,
+            uploaded_again: None,
             unreachable: None,
             is_withheld,
             is_finished: false,
@@ -169,7 +173,18 @@ impl OutputFollower {
             }
             let query =
                 OutputQuery { execution: self.row.id, attempt: number, node, after, limit: LINES_PER_BATCH };
-            match self.service.deps.outputs.read(query).await {
+            let read = match self.service.shard_service().read_output(self.tenant, &attempt, query).await {
+                Ok(found) if found.is_uploaded_again => {
+                    if self.uploaded_again.replace(number) != Some(number) && after.is_some() {
+                        return Ok(vec![self.restart(number, node)]);
+                    }
+                    Ok(found.page)
+                }
+                // The cursor does not apply to the part that the source stored.
+                Ok(_) if self.uploaded_again == Some(number) => Err(HistoryError::Elsewhere),
+                read => read.map(|found| found.page),
+            };
+            match read {
                 Ok(page) if !page.lines.is_empty() => {
                     self.after = page.places.last().copied().or(self.after);
                     return Ok(page.lines.into_iter().zip(page.places).collect());
@@ -178,12 +193,15 @@ impl OutputFollower {
                 Ok(_) => break,
                 Err(HistoryError::Elsewhere) if ended => {
                     self.after = Some(end_of_attempt(number));
-                    return Ok(vec![(unreachable_notice(&attempt), end_of_attempt(number))]);
+                    return Ok(vec![(
+                        unreachable_notice(&self.service, self.tenant, &attempt),
+                        end_of_attempt(number),
+                    )]);
                 }
                 Err(HistoryError::Elsewhere) if self.unreachable != Some(number) => {
                     self.unreachable = Some(number);
                     let place = after.unwrap_or_else(|| end_of_attempt(number.saturating_sub(1)));
-                    return Ok(vec![(unreachable_notice(&attempt), place)]);
+                    return Ok(vec![(unreachable_notice(&self.service, self.tenant, &attempt), place)]);
                 }
                 Err(HistoryError::Elsewhere) => break,
                 Err(error) => return Err(error.into()),
@@ -202,14 +220,16 @@ impl OutputFollower {
         if !attempt.worker.has_output_moved() || self.after.is_none_or(|after| after.attempt != number) {
             return None;
         }
+        Some(self.restart(number, node))
+    }
+
+    /// Moves the cursor back to the start of an attempt, and returns the notice.
+    fn restart(&mut self, number: u32, node: NodeId) -> (OutputLine, OutputCursor) {
         let start = end_of_attempt(number.saturating_sub(1));
         self.after = Some(start);
         let text =
             format!("the output of attempt {number} moved to node {node} and is repeated from its start");
-        Some((
-            OutputLine { attempt: number, at: self.service.now(), stream: LineStream::System, text },
-            start,
-        ))
+        (OutputLine { attempt: number, at: self.service.now(), stream: LineStream::System, text }, start)
     }
 
     /// Resolves when there may be more output.
@@ -241,6 +261,10 @@ impl OutputFollower {
         if deps.log.leadership().has_changed().is_err() {
             return Err(ServiceError::Stopped { reason: "the Raft log has shut down".into() });
         }
+        // The row no longer changes. The client reconnects, and is forwarded to the tenant's shard.
+        if self.service.shard_service().has_departed(self.tenant) {
+            return Err(ServiceError::Rejected(ShardRejection::NotHere.into()));
+        }
         let found = deps.read_models.execution(self.tenant, self.row.id)?;
         self.row = found.ok_or(ServiceError::NoSuchExecution)?;
         Ok(())
@@ -248,7 +272,7 @@ impl OutputFollower {
 }
 
 /// A placeholder line for output that cannot be read.
-pub(crate) fn unreachable_notice(attempt: &AttemptRow) -> OutputLine {
+pub(crate) fn unreachable_notice(service: &Service, tenant: TenantId, attempt: &AttemptRow) -> OutputLine {
     let number = attempt.number;
     let worker = &attempt.worker;
     let node = worker.storing_node().map_or_else(|| worker.to_string(), |node| node.to_string());
@@ -256,6 +280,9 @@ pub(crate) fn unreachable_notice(attempt: &AttemptRow) -> OutputLine {
         attempt: number,
         at: attempt.started_at,
         stream: LineStream::System,
-        text: format!("the output of attempt {number} is on node {node}, which does not respond"),
+        text: match service.shard_service().is_moved_attempt(tenant, attempt.token) {
+            true => format!("the output of attempt {number} may be on a node that does not respond"),
+            false => format!("the output of attempt {number} is on node {node}, which does not respond"),
+        },
     }
 }

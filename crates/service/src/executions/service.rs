@@ -193,7 +193,10 @@ impl ExecutionService<'_> {
                 | AttemptWorker::OutsideWithOutput { stored_on: node, .. }
                 | AttemptWorker::Agent { stored_on: Some(node), .. } => {
                     let output = OutputQuery { execution: id, attempt: attempt.number, node, after, limit };
-                    self.deps.outputs.read(output).await
+                    self.shard_service()
+                        .read_output(row.tenant, attempt, output)
+                        .await
+                        .map(|found| found.page)
                 }
             };
             match read {
@@ -201,7 +204,9 @@ impl ExecutionService<'_> {
                     page.items.extend(of_attempt.lines);
                     page.next = of_attempt.next;
                 }
-                Err(HistoryError::Elsewhere) => page.items.push(unreachable_notice(attempt)),
+                Err(HistoryError::Elsewhere) => {
+                    page.items.push(unreachable_notice(&self, row.tenant, attempt))
+                }
                 Err(error) => return Err(error.into()),
             }
             if page.next.is_some() {

@@ -33,6 +33,7 @@ use self::uploads::Uploads;
 use self::waiters::Waiters;
 use super::AgentService;
 use crate::executions::artifact_exchange::InputCache;
+use crate::shards::attempt_files::IncomingFiles;
 use crate::{Service, ServiceError};
 
 /// What a node needs to serve agents.
@@ -54,10 +55,11 @@ pub(crate) struct Gateway {
     waiters: Waiters,
     uploads: Uploads,
     inputs: InputCache,
+    pub(crate) incoming_files: IncomingFiles,
 }
 
 impl Gateway {
-    fn dependencies(&self) -> Result<&GatewayDependencies, ServiceError> {
+    pub(crate) fn dependencies(&self) -> Result<&GatewayDependencies, ServiceError> {
         let unprepared = || ServiceError::Unprepared { reason: "this node does not serve agents".into() };
         self.dependencies.get().ok_or_else(unprepared)
     }
@@ -77,6 +79,7 @@ impl AgentService<'_> {
             while let Some(applied) = entries.recv().await {
                 gateway.waiters.wake(&applied);
                 gateway.uploads.forget_ended(&machine, &applied);
+                gateway.incoming_files.forget_ended(&machine);
             }
         });
     }

@@ -160,7 +160,8 @@ impl AgentService<'_> {
         let Some(upload) = self.gateway.uploads.open(&self.deps.machine, report.id) else { return Ok(None) };
         let mut upload = upload.lock().await;
         if !report.output.is_empty() {
-            upload.open_output(&dependencies.output, key.tenant, key.execution, attempt.number)?;
+            let stored_id = self.shard_service().upload_id(key.tenant, key.execution, key.token);
+            upload.open_output(&dependencies.output, key.tenant, stored_id, attempt.number)?;
         }
         *is_backlogged |= upload.output.as_ref().is_some_and(|output| !output.has_room());
         let bytes_max = self.process_rules.get().artifact_bytes;

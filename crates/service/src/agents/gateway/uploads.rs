@@ -11,6 +11,7 @@ use escapement_actors::machine::{Applied, Machine};
 use escapement_actors::output::{CapturedOutput, UploadedOutput};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
 use escapement_domain::agent::protocol::{AttemptId, Chunk, Position, Stream};
+use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use parking_lot::Mutex;
 
@@ -34,11 +35,12 @@ impl Uploads {
         })
     }
 
-    /// Drops the uploads of the attempts that an entry has ended.
+    /// Drops the uploads of the attempts that an entry has ended, or handed over to another shard.
     pub(super) fn forget_ended(&self, machine: &Machine, applied: &Applied) {
         let mut candidates: Vec<AttemptId> = {
             let uploads = self.0.lock();
-            if applied.restored || uploads.is_empty() {
+            let is_move = || applied.records.iter().any(|record| matches!(record.event, Event::Shard(..)));
+            if applied.restored || uploads.is_empty() || is_move() {
                 uploads.keys().copied().collect()
             } else {
                 let executions = applied.records.iter().filter_map(|record| record.event.execution());

@@ -5,6 +5,7 @@
 use escapement_domain::agent::AttemptUpdate;
 use escapement_domain::agent::protocol::Chunk;
 use escapement_domain::response::Rejection;
+use escapement_domain::shard::ShardRejection;
 
 use super::batches::BatchPart;
 use crate::ServiceError;
@@ -23,9 +24,14 @@ impl AgentService<'_> {
         let dependencies = self.gateway.dependencies()?;
         let (execution, token) = (row.id, attempt.token);
         let upload = self.gateway.uploads.open(&self.deps.machine, (execution, token));
-        let upload = upload.ok_or(Rejection::StaleLease)?;
+        // A worker stops its job for a stale lease, but the lease of a tenant that was just handed over is valid.
+        let upload = upload.ok_or_else(|| match self.shard_service().has_departed(row.tenant) {
+            true => ShardRejection::NotHere.into(),
+            false => Rejection::StaleLease,
+        })?;
         let mut upload = upload.lock().await;
-        if !upload.open_output(&dependencies.output, row.tenant, execution, attempt.number)?.has_room() {
+        let stored_id = self.shard_service().upload_id(row.tenant, execution, token);
+        if !upload.open_output(&dependencies.output, row.tenant, stored_id, attempt.number)?.has_room() {
             return Err(ServiceError::Busy);
         }
         // After a gap, the previous node still has more of the output.
