@@ -62,7 +62,7 @@ pub(super) async fn restart(load: &Load, nodes: &mut Nodes, report: &mut Report)
 }
 
 /// A realistic task, due at some minute of New Year's Day.
-fn definition(number: u64) -> Value {
+pub(super) fn definition(number: u64) -> Value {
     json!({
         "name": format!("bench task {number}"),
         "kind": "maintenance",

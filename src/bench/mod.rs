@@ -28,6 +28,7 @@ mod soak;
 mod statistics;
 mod storage;
 mod target;
+mod tenant_move;
 mod timer_task;
 mod timers;
 mod workflows;
@@ -66,6 +67,7 @@ const EXAMPLES: &str = "Examples:
   escapement bench memory --tasks 1000000
   escapement bench restart --tasks 1000000
   escapement bench failover --nodes 3 --kills 100
+  escapement bench tenant-move --nodes 3 --tasks 100000
   escapement bench running --tasks 5000
   escapement bench programs --tasks 1000
   escapement bench idle --clients 10000 --seconds 30
@@ -80,7 +82,7 @@ const EXAMPLES: &str = "Examples:
 
 Prints one JSON object. Fields that a benchmark does not measure are null. `limit` is the hardware baseline, measured in the same run on the same data directory: the latency of a 256-byte write with fdatasync, and of a loopback round trip. `ratio` is `per_second` divided by the disk's sequential sync rate (1,000 / fsync_p50_ms); above 1, the log shares syncs among commands.
 
-In `calls` and `timer-calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `agents`, `cpu_percent` and `memory_added_mib` are measured while the agents are idle, and `per_second` is the hosts per second of one task that runs on each of them. In `timer-scale`, `memory_mib` is measured before the restart, and the percentiles and `max_ms` are the lateness of other timers after it, during `snapshots` and `applies`. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
+In `calls` and `timer-calls`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the calls have completed. In `fires`, `per_second`, `p50_ms` and `p99_ms` are measured from the due time until the executions are readable, and therefore committed. In `lateness`, the percentiles are of the time from each due time until the first attempt starts on its worker, which is never before the commit. In `programs`, `seconds` is the time until all programs are running. In `steps`, the percentiles are of each run's mean time per step, and `commits_per_step` is the median divided by `commit_p50_ms`, the time that a single client waits for a write. In `agents`, `cpu_percent` and `memory_added_mib` are measured while the agents are idle, and `per_second` is the hosts per second of one task that runs on each of them. In `timer-scale`, `memory_mib` is measured before the restart, and the percentiles and `max_ms` are the lateness of other timers after it, during `snapshots` and `applies`. In `tenant-move`, `seconds` is the whole move, and `tenant_move` has the longest time without a call during the move and during a failover. In `storage`, `bytes_per_execution` is a node's disk usage, once it is stable, divided by the number of executions.
 
 `lost` counts occurrences without an execution and acknowledged tasks that are missing; `doubled` counts duplicates. The exit status is 1 if there are any, if a fire was early, or if a process is left after all executions have finished. It is also 1 if, in `soak`, the file descriptors, threads or memory of a node keep growing; `resources` shows them for each node.
 
@@ -96,7 +98,7 @@ pub struct BenchCommand {
     /// How many nodes to start
     #[arg(long, default_value = "1", value_parser = parse_nodes)]
     nodes: u64,
-    /// Number of tasks to create [calls, fires, memory, restart, running, programs], of items [matrix], or of timers [timer-calls, timer-scale]
+    /// Number of tasks to create [calls, fires, memory, restart, running, programs, tenant-move], of items [matrix], or of timers [timer-calls, timer-scale]
     #[arg(long, visible_alias = "timers", default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=TASKS_MAX))]
     tasks: u64,
     /// Number of connections that send requests or wait for work [creates, timer-sets, idle], or of agents [agents: 5000 by default]
@@ -112,9 +114,13 @@ pub struct BenchCommand {
     #[arg(default_value_if("bench", "agents", "20"))]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
-    /// Number of times to kill the leader [failover]
-    #[arg(long, default_value = "20", value_parser = clap::value_parser!(u64).range(1..=KILLS_MAX))]
+    /// Number of times to kill the leader [failover; tenant-move: 3 by default]
+    #[arg(long, default_value = "20", default_value_if("bench", "tenant-move", "3"))]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=KILLS_MAX))]
     kills: u64,
+    /// Number of finished executions to add to the tenant's history [tenant-move]
+    #[arg(long, default_value = "0", value_parser = clap::value_parser!(u64).range(0..=TASKS_MAX))]
+    history: u64,
     /// Where the nodes keep their data [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -161,6 +167,8 @@ enum Bench {
     TimerSets,
     /// Memory, restart time, and lateness during snapshots and applies, with many pending timers
     TimerScale,
+    /// Pause of a tenant that moves between two clusters, beside that of a failover
+    TenantMove,
 }
 
 fn parse_nodes(text: &str) -> Result<u64, String> {
@@ -183,6 +191,9 @@ impl BenchCommand {
             Bench::TimerScale => {
                 Some("`bench timer-scale` only kills nodes that it started: remove --address")
             }
+            Bench::TenantMove => {
+                Some("`bench tenant-move` only kills nodes that it started: remove --address")
+            }
             Bench::Soak => Some("`bench soak` reads /proc of the nodes that it starts: remove --address"),
             Bench::Agents => {
                 Some("`bench agents` only adds agents to nodes that it started: remove --address")
@@ -192,10 +203,11 @@ impl BenchCommand {
         if let Some(reason) = own_only.filter(|_| connection.address.is_some()) {
             return Err(Failure::Usage(reason.into()));
         }
-        if self.bench == Bench::Failover && self.nodes < 3 {
-            return Err(Failure::Usage(
-                "`bench failover` needs nodes that can take over: add --nodes 3".into(),
-            ));
+        if matches!(self.bench, Bench::Failover | Bench::TenantMove) && self.nodes < 3 {
+            let name = crate::command_line::value_name(&self.bench);
+            return Err(Failure::Usage(format!(
+                "`bench {name}` needs nodes that can take over: add --nodes 3"
+            )));
         }
         if self.bench == Bench::Soak && self.seconds < soak::SECONDS_MIN {
             return Err(Failure::Usage(format!(
@@ -240,7 +252,7 @@ impl BenchCommand {
                 Some(directory) => Some(HardwareBaseline::measure(directory).await?),
                 None => None,
             };
-            return self.measure_on(&load, None, limit).await;
+            return self.measure_on(&load, None, None, limit).await;
         }
         // Every concurrent attempt needs a slot.
         let concurrent = matches!(self.bench, Bench::Running | Bench::Programs);
@@ -250,15 +262,21 @@ impl BenchCommand {
         let mut nodes = Nodes::prepare(self.nodes, slots, self.data.as_deref())?;
         let limit = HardwareBaseline::measure(nodes.directory()).await?;
         note(&format!("starting {} node(s) in {}", self.nodes, nodes.directory().display()));
+        let mut second =
+            (self.bench == Bench::TenantMove).then(|| nodes.prepare_second_shard()).transpose()?;
         nodes.start().await?;
+        if let Some(second) = &mut second {
+            second.start().await?;
+        }
         let load = Load::for_local_nodes(nodes.connections()?)?;
-        self.measure_on(&load, Some(&mut nodes), Some(limit)).await
+        self.measure_on(&load, Some(&mut nodes), second.as_mut(), Some(limit)).await
     }
 
     async fn measure_on(
         &self,
         load: &Load,
         nodes: Option<&mut Nodes>,
+        second_shard: Option<&mut Nodes>,
         limit: Option<HardwareBaseline>,
     ) -> Result<Report, Failure> {
         let name = crate::command_line::value_name(&self.bench);
@@ -295,6 +313,11 @@ impl BenchCommand {
             Bench::Failover => {
                 if let Some(nodes) = own.as_deref_mut() {
                     failover::measure(load, self.kills, nodes, &mut report).await?;
+                }
+            }
+            Bench::TenantMove => {
+                if let Some((source, target)) = own.as_deref().zip(second_shard) {
+                    tenant_move::measure(self, load, source, target, &mut report).await?;
                 }
             }
             Bench::TimerCalls => timers::measure_calls(load, self.tasks, &mut report).await?,

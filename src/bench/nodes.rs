@@ -32,7 +32,11 @@ const TICKS_PER_SECOND: f64 = 100.0;
 const RESIDENT: &str = "VmRSS:";
 const RESIDENT_PEAK: &str = "VmHWM:";
 /// The tenant that owns the tasks.
-const TENANT: &str = "bench";
+pub(super) const TENANT: &str = "bench";
+/// The name of the cluster.
+const CLUSTER: &str = "bench";
+/// The name of the cluster that a tenant is moved to.
+pub(super) const SECOND_SHARD: &str = "second";
 
 /// One node.
 #[derive(Debug)]
@@ -65,9 +69,39 @@ impl Nodes {
         let ports = free_ports(usize::try_from(count * 2).unwrap_or(2))?;
         match (count, slots) {
             (1, None) => nodes.prepare_dev(ports[0]),
-            _ => nodes.prepare_cluster(&ports, slots)?,
+            _ => nodes.prepare_cluster(CLUSTER, &ports, slots)?,
         }
         Ok(nodes)
+    }
+
+    /// Prepares a second cluster of the same size in a subdirectory, and links the two. Neither is started yet.
+    pub(super) fn prepare_second_shard(&mut self) -> Result<Self, Failure> {
+        let directory = self.directory.join(SECOND_SHARD);
+        fs::create_dir_all(&directory)
+            .map_err(|error| Failure::file("create the directory", &directory, &error))?;
+        let mut second = Self { directory, temporary: false, nodes: Vec::new() };
+        // Ports differ only if they are chosen together.
+        let ports = free_ports(self.nodes.len() * 4)?;
+        let (own_ports, second_ports) = ports.split_at(ports.len() / 2);
+        self.nodes.clear();
+        self.prepare_cluster(CLUSTER, own_ports, None)?;
+        second.prepare_cluster(SECOND_SHARD, second_ports, None)?;
+        fs::copy(self.key_file(), second.key_file())
+            .map_err(|error| Failure::file("write", &second.key_file(), &error))?;
+        let key = self.directory.join("link.key");
+        let secret = random_secret(&system::RandomBits);
+        write_secret(&key, secret.as_bytes()).map_err(|error| Failure::file("write", &key, &error))?;
+        let mut section = format!(
+            "\n[shards]\ndirectory = \"{CLUSTER}\"\nkey_file = {}\n[shards.clusters]\n",
+            quoted(&key)
+        );
+        for (name, shard) in [(CLUSTER, &*self), (SECOND_SHARD, &second)] {
+            let urls = shard.nodes.iter().map(|node| node.address.as_str().into()).collect();
+            section.push_str(&format!("{name} = {}\n", toml::Value::Array(urls)));
+        }
+        self.add_section(&section)?;
+        second.add_section(&section)?;
+        Ok(second)
     }
 
     fn prepare_dev(&mut self, port: u16) {
@@ -79,14 +113,13 @@ impl Nodes {
         );
     }
 
-    fn prepare_cluster(&mut self, ports: &[u16], slots: Option<u64>) -> Result<(), Failure> {
-        let quoted = |path: &Path| toml::Value::String(path.display().to_string()).to_string();
+    fn prepare_cluster(&mut self, name: &str, ports: &[u16], slots: Option<u64>) -> Result<(), Failure> {
         let key = self.key_file();
         let secret = random_secret(&system::RandomBits);
         write_secret(&key, secret.as_bytes()).map_err(|error| Failure::file("write", &key, &error))?;
         let config = self.directory.join("cluster.toml");
         let mut text =
-            format!("[cluster]\nname = \"bench\"\n\n[security]\njwt_key_file = {}\n", quoted(&key));
+            format!("[cluster]\nname = \"{name}\"\n\n[security]\njwt_key_file = {}\n", quoted(&key));
         text.push_str("\n[execution]\negress_allow = [\"127.0.0.0/8\"]\n");
         text.push_str(&format!("process_allow = [\"{}\"]\n", super::programs::PROGRAM));
         if let Some(slots) = slots {
@@ -121,9 +154,13 @@ impl Nodes {
     /// Makes the nodes take snapshots as often as they can, from their next start on. They must have been
     /// prepared with `slots`, so that they have a configuration file.
     pub(super) fn snapshot_constantly(&self) -> Result<(), Failure> {
+        self.add_section("\n[raft]\nsnapshot_entries = 100\n")
+    }
+
+    fn add_section(&self, section: &str) -> Result<(), Failure> {
         let config = self.directory.join("cluster.toml");
         fs::read_to_string(&config)
-            .and_then(|text| fs::write(&config, text + "\n[raft]\nsnapshot_entries = 100\n"))
+            .and_then(|text| fs::write(&config, text + section))
             .map_err(|error| Failure::file("change", &config, &error))
     }
 
@@ -159,7 +196,12 @@ impl Nodes {
 
     /// Returns an administrator connection for each node.
     pub(super) fn connections(&self) -> Result<Vec<Connection>, Failure> {
-        let token = self.token()?;
+        self.connections_as(TENANT)
+    }
+
+    /// The same for any tenant. The nodes must have a configuration file.
+    pub(super) fn connections_as(&self, tenant: &str) -> Result<Vec<Connection>, Failure> {
+        let token = self.token(tenant)?;
         let connection = |node: &Node| {
             Ok(Connection {
                 address: url(&node.address)?,
@@ -171,7 +213,7 @@ impl Nodes {
         self.nodes.iter().map(connection).collect()
     }
 
-    fn token(&self) -> Result<String, Failure> {
+    fn token(&self, tenant: &str) -> Result<String, Failure> {
         if !self.key_file().exists() {
             let path = self.directory.join("1").join("admin.token");
             let token = fs::read_to_string(&path)
@@ -179,7 +221,7 @@ impl Nodes {
             return Ok(token.trim().to_owned());
         }
         let keys = Keys::load(&self.key_file()).map_err(Failure::stopped)?;
-        keys.mint("bench", TENANT, &[Role::Admin, Role::ClusterAdmin], TOKEN_LIFETIME, system::now())
+        keys.mint("bench", tenant, &[Role::Admin, Role::ClusterAdmin], TOKEN_LIFETIME, system::now())
             .map_err(Failure::stopped)
     }
 
@@ -280,6 +322,10 @@ impl Node {
             tail.trim_end()
         ))
     }
+}
+
+fn quoted(path: &Path) -> String {
+    toml::Value::String(path.display().to_string()).to_string()
 }
 
 fn url(address: &str) -> Result<Url, Failure> {

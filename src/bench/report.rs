@@ -6,6 +6,7 @@ use super::limit::HardwareBaseline;
 use super::soak::NodeResources;
 use super::statistics::rounded;
 use super::storage::BytesPerExecution;
+use super::tenant_move::MoveResults;
 
 /// The results of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -61,6 +62,7 @@ pub(super) struct Report {
     pub(super) memory_peak_mib: Option<f64>,
     /// Each node's resource usage during a soak.
     pub(super) resources: Option<Vec<NodeResources>>,
+    pub(super) tenant_move: Option<MoveResults>,
     pub(super) limit: Option<HardwareBaseline>,
     /// `per_second` divided by the disk's sequential syncs per second.
     pub(super) ratio: Option<f64>,

@@ -1,7 +1,7 @@
 //! The HTTP server that the tasks of a benchmark call.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use escapement_domain::timestamp::Timestamp;
@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::command_line::failure::Failure;
+use crate::command_line::system;
 
 /// An HTTP target on loopback that responds after a fixed delay.
 pub(super) struct Target {
@@ -23,15 +24,39 @@ struct Calls {
     waiting: AtomicU64,
     peak: AtomicU64,
     completed: AtomicU64,
+    /// Only a recording target keeps them.
+    arrivals: Option<Mutex<Vec<Arrival>>>,
+}
+
+/// A call that a recording target received.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival {
+    pub(super) scheduled_at: Timestamp,
+    pub(super) at: Timestamp,
 }
 
 impl Target {
     pub(super) async fn start(delay: Duration) -> Result<Self, Failure> {
+        Self::listen(delay, Arc::default()).await
+    }
+
+    /// Starts a target that responds at once and records each call.
+    pub(super) async fn start_recording() -> Result<Self, Failure> {
+        Self::listen(Duration::ZERO, Arc::new(Calls { arrivals: Some(Mutex::default()), ..Calls::default() }))
+            .await
+    }
+
+    /// The recorded calls, in the order of their arrival.
+    pub(super) fn arrivals(&self) -> Vec<Arrival> {
+        let arrivals = self.calls.arrivals.as_ref();
+        arrivals.map(|all| all.lock().unwrap_or_else(PoisonError::into_inner).clone()).unwrap_or_default()
+    }
+
+    async fn listen(delay: Duration, calls: Arc<Calls>) -> Result<Self, Failure> {
         let no_target =
             |error| Failure::stopped(format!("cannot start the HTTP target on loopback: {error}"));
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(no_target)?;
         let url = format!("http://{}/", listener.local_addr().map_err(no_target)?);
-        let calls = Arc::<Calls>::default();
         let seen = calls.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -76,6 +101,13 @@ async fn serve(stream: TcpStream, calls: &Calls, delay: Duration) -> std::io::Re
             let text = line.trim_end().to_ascii_lowercase();
             if text.is_empty() {
                 break;
+            }
+            if let Some(arrivals) = &calls.arrivals
+                && let Some(value) = text.strip_prefix("escapement-scheduled-at:")
+                && let Ok(scheduled_at) = Timestamp::parse(&value.trim().to_ascii_uppercase())
+            {
+                let mut arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+                arrivals.push(Arrival { scheduled_at, at: system::now() });
             }
             if let Some(bytes) = text.strip_prefix("content-length:") {
                 length = bytes.trim().parse().unwrap_or(0);

@@ -60,7 +60,7 @@ pub(super) enum NodeCommand {
     /// Manage tenant quotas
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Permanently delete a tenant
+    /// List, move, export, import and delete tenants
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
     /// Inspect, open and close circuit breakers
@@ -123,7 +123,7 @@ impl NodeCommand {
             Self::Pool(command) => command.run(client, screen).await,
             Self::Limit(command) => command.run(client, screen).await,
             Self::Quota(command) => command.run(client, screen).await,
-            Self::Tenant(command) => command.run(client).await,
+            Self::Tenant(command) => command.run(client, screen).await,
             Self::Breaker(command) => command.run(client, screen).await,
             Self::Queue(command) => command.run(client, screen).await,
             Self::Event(command) => command.run(client, screen).await,

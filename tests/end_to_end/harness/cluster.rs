@@ -60,6 +60,9 @@ struct Member {
 /// The nodes of one configuration file.
 #[derive(Debug)]
 pub(crate) struct Cluster {
+    name: &'static str,
+    /// The end of the configuration file.
+    extra_sections: String,
     nodes: BTreeMap<u64, Node>,
     /// Nodes that were killed or exited, each with the time this was observed, in Unix milliseconds.
     deaths: Vec<(u64, i64)>,
@@ -81,6 +84,15 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn start_with(size: u64, settings: Settings) -> Self {
         let permit = Permit::of(usize::try_from(size).expect("a small number") + 1);
+        let mut cluster = Self::prepare("end-to-end", size, settings, permit);
+        cluster.launch_stopped();
+        cluster.await_ready();
+        cluster
+    }
+
+    /// Writes the keys and the configuration, and starts no node.
+    #[track_caller]
+    pub(super) fn prepare(name: &'static str, size: u64, settings: Settings, permit: Permit) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for name in ["jwt.key", "master.key"] {
             fs::write(directory.path().join(name), SECRET).expect("written");
@@ -88,20 +100,38 @@ impl Cluster {
         let members = (1..=size).map(|id| (id, Member::new(&settings, id))).collect();
         let nodes = BTreeMap::new();
         let token = String::new();
-        let mut cluster =
-            Self { nodes, deaths: Vec::new(), members, settings, directory, token, _permit: permit };
+        let mut cluster = Self {
+            name,
+            extra_sections: String::new(),
+            nodes,
+            deaths: Vec::new(),
+            members,
+            settings,
+            directory,
+            token,
+            _permit: permit,
+        };
         cluster.token = cluster.mint("ann", "acme", &["admin", "cluster-admin"]);
         cluster.write_configuration();
-        for id in 1..=size {
-            cluster.launch(id, &[], None);
-        }
-        cluster.await_ready();
         cluster
+    }
+
+    /// Starts every node that is not running, without waiting for it.
+    pub(crate) fn launch_stopped(&mut self) {
+        let running = self.running();
+        let stopped: Vec<u64> = self.members.keys().copied().filter(|id| !running.contains(id)).collect();
+        stopped.into_iter().for_each(|id| self.restart(id));
+    }
+
+    /// Replaces the sections at the end of the configuration file, for nodes started from now on.
+    pub(crate) fn set_extra_sections(&mut self, sections: &str) {
+        sections.clone_into(&mut self.extra_sections);
+        self.write_configuration();
     }
 
     fn write_configuration(&self) {
         let path = |name: &str| self.directory.path().join(name).display().to_string();
-        let mut text = "[cluster]\nname = \"end-to-end\"\n".to_owned();
+        let mut text = format!("[cluster]\nname = \"{}\"\n", self.name);
         for (id, Member { api, peer }) in &self.members {
             let data = path(&format!("data-{id}"));
             text += &format!("[[node]]\nid = {id}\napi = \"{api}\"\npeer = \"{peer}\"\ndata = \"{data}\"\n");
@@ -124,6 +154,7 @@ impl Cluster {
             "10.0.0.0/8"
         };
         text += &format!("egress_allow = [\"{targets}\"]\n");
+        text += &self.extra_sections;
         fs::write(self.configuration(), text).expect("written");
     }
 

@@ -21,6 +21,7 @@ pub(crate) mod raw_target;
 pub(crate) mod rejection;
 pub(crate) mod reservation;
 pub(crate) mod runbook;
+pub(crate) mod shards;
 pub(crate) mod target;
 pub(crate) mod wait;
 pub(crate) mod zone_data;

@@ -117,6 +117,11 @@ impl Target {
         self.lock().calls.clone()
     }
 
+    /// The calls after the first `count`.
+    pub(crate) fn calls_after(&self, count: usize) -> Vec<Call> {
+        self.lock().calls[count..].to_vec()
+    }
+
     /// The calls so far to one path.
     pub(crate) fn calls_to(&self, path: &str) -> Vec<Call> {
         self.lock().calls.iter().filter(|call| call.path == path).cloned().collect()

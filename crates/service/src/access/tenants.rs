@@ -25,12 +25,12 @@ impl AccessService<'_> {
         caller.may(Permission::ManageCluster)?;
         self.require_format(FORMAT, "deletions of tenants").await?;
         self.barrier().await?;
-        let is_held = self.deps.machine.read(|replica| {
+        let will_be_rejected = self.deps.machine.read(|replica| {
             replica
                 .tenant_number(tenant)
-                .is_some_and(|number| replica.legal_holds().of(number).next().is_some())
+                .is_some_and(|number| replica.legal_holds().has_any(number) || replica.is_moving(number))
         });
-        if !is_held {
+        if !will_be_rejected {
             self.notification_service().close_pagers_of(tenant).await;
         }
         for step in 0.. {

@@ -9,6 +9,7 @@ use escapement_domain::hook::HookRequest;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::quota::{Quota, QuotaRequest};
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::shard::original_of;
 use escapement_domain::timer::TimerRequest;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
@@ -71,7 +72,8 @@ impl LimitService<'_> {
             let known = (0..).map(TenantId).zip(replica.tenants());
             let is_visible = |(number, name): (TenantId, &str)| {
                 let is_own = name == caller.tenant() && replica.quota(number) != Quota::default();
-                name != CLUSTER_TENANT && !replica.is_gone(number) && (all || is_own)
+                let is_tenant = name != CLUSTER_TENANT && original_of(name).is_none();
+                is_tenant && !replica.is_gone(number) && (all || is_own)
             };
             let visible = known.filter(|(number, tenant)| is_visible((*number, &tenant.name)));
             visible.map(|(number, tenant)| self.quota_view(replica, number, tenant.name.clone())).collect()

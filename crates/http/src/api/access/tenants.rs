@@ -1,12 +1,44 @@
-//! The handler that deletes a tenant.
+//! Handlers that list and delete tenants, on all shards.
 
 use actix_web::HttpResponse;
+use escapement_responses::List;
+use escapement_responses::tenants::{Shard, Tenant, TenantList};
+use escapement_service::shards::Inventory;
 
+use crate::cursor::Listing;
 use crate::problem::Problem;
 use crate::request::{Call, Content};
 
+/// Lists the tenants of all shards, with their load.
+#[utoipa::path(
+    get, path = "/api/tenants", operation_id = "list_tenants", tag = "cluster",
+    params(
+        ("name" = Option<String>, Query, description = "Only the tenant with this name"),
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 1000 (default 100)"),
+        ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page"),
+        ("consistency" = Option<String>, Query, description = "`linearizable`, or `local` to read this node's state"),
+    ),
+    responses(
+        (status = 200, description = "A page of results", body = TenantList),
+        (status = 403, description = "Requires the cluster-admin role"),
+    )
+)]
+pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let name = parameters.text("name");
+    let page = Listing::new("tenants", caller.tenant()).page(&mut parameters);
+    parameters.finish()?;
+    let Inventory { mut tenants, shards } = call.service.shard_service().inventory(&caller).await?;
+    tenants.retain(|tenant| name.as_deref().is_none_or(|name| *tenant.name == *name));
+    let List { items, next_cursor } = page.of(tenants, |tenant| tenant.name.to_string()).map(Tenant::from);
+    let shards =
+        shards.into_iter().map(|(name, problem)| Shard { name: name.to_string(), problem }).collect();
+    Ok(HttpResponse::Ok().json(TenantList { items, next_cursor, shards }))
+}
+
 /// Permanently deletes a tenant and all its data. Running attempts are killed. The nodes then remove its data
-/// from their disks.
+/// from their disks. Copies that moves have left on other shards are deleted too.
 #[utoipa::path(
     delete, path = "/api/tenants/{name}", operation_id = "delete_tenant", tag = "cluster",
     params(
@@ -17,7 +49,7 @@ use crate::request::{Call, Content};
         (status = 204, description = "Deleted"),
         (status = 403, description = "Requires the cluster-admin role"),
         (status = 404, description = "Tenant not found"),
-        (status = 409, description = "The tenant has a legal hold"),
+        (status = 409, description = "The tenant has a legal hold or is being moved, or copies may remain on another shard"),
     )
 )]
 pub(crate) async fn delete(call: Call, body: Content) -> Result<HttpResponse, Problem> {
@@ -25,6 +57,6 @@ pub(crate) async fn delete(call: Call, body: Content) -> Result<HttpResponse, Pr
     call.no_content(&body)?;
     let caller = call.writer(None)?;
     let tenant = call.text_segment("name");
-    call.service.access_service().delete_tenant(&caller, &tenant).await?;
+    call.service.shard_service().delete_everywhere(&caller, &tenant).await?;
     Ok(HttpResponse::NoContent().finish())
 }
