@@ -20,6 +20,7 @@ pub mod progress;
 mod released;
 pub mod rng;
 pub mod run;
+mod shards;
 pub mod timers;
 pub mod trace;
 pub mod watchdog;

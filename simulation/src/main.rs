@@ -25,8 +25,8 @@ struct Arguments {
     /// The seeds to run: one (7) or an inclusive range (1..1000). Default: 1..100.
     #[arg(long, value_parser = seeds)]
     seeds: Option<RangeInclusive<u64>>,
-    /// The fault profile: calm, storm, disk, clock, membership, herd, ahead, partition, damage or
-    /// notifications. Default: chosen by the seed.
+    /// The fault profile: calm, storm, disk, clock, membership, herd, ahead, partition, damage,
+    /// notifications, workflows, agents, offline, timers or shards. Default: chosen by the seed.
     #[arg(long)]
     profile: Option<Profile>,
     /// Prints every event of the simulation.
@@ -203,7 +203,8 @@ fn run_seeds(arguments: &Arguments) -> Result<Summary, String> {
         if let Some(first) = verdict.violations.first() {
             let more = verdict.violations.len() - 1;
             progress.line(&format!("seed {seed} ({profile}) {first} (and {more} more); replay: {replay}"));
-            if arguments.trace {
+            // The cause of a failed move is often not its first symptom.
+            if arguments.trace || profile == Profile::Shards {
                 verdict.violations.iter().for_each(|violation| progress.line(&violation.to_string()));
             }
         } else if !verdict.shortfalls.is_empty() {

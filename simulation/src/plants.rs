@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 43] = [
+    pub const ALL: [(&str, Self); 44] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -71,6 +71,7 @@ impl Plant {
         ("endless-debounce", Self::Program(Bug::EndlessDebounce)),
         ("forgotten-starts", Self::Program(Bug::ForgottenStarts)),
         ("freed-key", Self::Program(Bug::FreedKey)),
+        ("source-keeps-firing", Self::Program(Bug::SourceKeepsFiring)),
     ];
 }
 

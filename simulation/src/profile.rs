@@ -36,11 +36,13 @@ pub enum Profile {
     Offline,
     /// All kinds of fault, while timers are set, replaced and cancelled, and run under rates and limits per key.
     Timers,
+    /// All kinds of fault in two clusters and on their link, while tenants move back and forth.
+    Shards,
 }
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Calm,
         Self::Storm,
         Self::Disk,
@@ -55,6 +57,7 @@ impl Profile {
         Self::Agents,
         Self::Offline,
         Self::Timers,
+        Self::Shards,
     ];
 
     /// Its name.
@@ -75,6 +78,7 @@ impl Profile {
             Self::Agents => "agents",
             Self::Offline => "offline",
             Self::Timers => "timers",
+            Self::Shards => "shards",
         }
     }
 
@@ -136,6 +140,7 @@ impl Profile {
         match self {
             Self::Calm | Self::Ahead => Settings { fault_gap_ms: 0, ..storm },
             Self::Storm => storm,
+            Self::Shards => Settings { clients: 0, fault_gap_ms: 12_000, ..storm },
             Self::Timers => Settings { clients: 0, ..storm },
             Self::Notifications | Self::Agents | Self::Offline => {
                 Settings { clients: 0, fault_gap_ms: 9_000, ..storm }

@@ -2,8 +2,8 @@
 
 use escapement_domain::event::Event;
 
-use crate::evidence::{ClientRequest, Counts, OperationOutcome, Violation};
-use crate::invariants::{self, Judgement, hosts, loans, notified, timers, workflows};
+use crate::evidence::{ClientRequest, Counts, Evidence, OperationOutcome, Violation};
+use crate::invariants::{self, Judgement, hosts, loans, notified, shards, timers, workflows};
 use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::trace::TraceDigest;
@@ -61,13 +61,32 @@ pub struct Verdict {
 /// The system error if the runtime cannot be created.
 pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
     let RunOptions { seed, profile, active_ms, planted, spoken } = order;
-    let (evidence, received, trace) = world::run_with_receivers(seed, profile, active_ms, planted, spoken)?;
-    let Judgement { mut violations, matched, matched_soon } = invariants::judge(&evidence);
-    let mut shortfalls = invariants::shortfalls(&evidence, matched);
-    if profile == Profile::Notifications {
-        violations.extend(notified::violations(&evidence, &received));
-        shortfalls.extend(notified::shortfalls(&evidence, &received));
+    if profile == Profile::Shards {
+        let (both, trace) = world::shards::run(order)?;
+        let (stitched, judgement) = shards::judge(&both);
+        return Ok(conclude(stitched, judgement, shards::shortfalls(&both), trace));
     }
+    let (evidence, received, trace) = world::run_with_receivers(seed, profile, active_ms, planted, spoken)?;
+    let mut judgement = invariants::judge(&evidence);
+    let mut shortfalls = Vec::new();
+    if profile == Profile::Notifications {
+        judgement.violations.extend(notified::violations(&evidence, &received));
+        shortfalls = notified::shortfalls(&evidence, &received);
+    }
+    Ok(conclude(evidence, judgement, shortfalls, trace))
+}
+
+/// Adds the invariants and minimums of the workload, and the totals.
+fn conclude(
+    evidence: Evidence,
+    judgement: Judgement,
+    other_shortfalls: Vec<String>,
+    trace: TraceDigest,
+) -> Verdict {
+    let profile = evidence.settings.profile;
+    let Judgement { mut violations, matched, matched_soon } = judgement;
+    let mut shortfalls = invariants::shortfalls(&evidence, matched);
+    shortfalls.extend(other_shortfalls);
     if profile == Profile::Workflows {
         violations.extend(workflows::violations(&evidence));
         shortfalls.extend(workflows::shortfalls(&evidence));
@@ -96,10 +115,10 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
         .sum();
     let done = evidence.operations.iter().filter(|one| matches!(one.knowledge, OperationOutcome::Done(_)));
     let held_up = done.filter(|one| matches!(one.wish, ClientRequest::Hold(_)));
-    Ok(Verdict {
+    Verdict {
         violations,
         shortfalls,
-        was_short: active_ms.is_some_and(|active_ms| active_ms < profile.settings().active_ms),
+        was_short: evidence.settings.active_ms < profile.settings().active_ms,
         trace,
         counts: evidence.counts,
         settled,
@@ -109,5 +128,5 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
         attempts: evidence.attempts.len() as u64,
         operations: evidence.operations.len() as u64,
         held_up: held_up.count() as u64,
-    })
+    }
 }

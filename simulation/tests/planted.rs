@@ -20,7 +20,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let planted = Planted::with(plant).expect("the tests are built with the feature");
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
-        Profile::Notifications => 10_000,
+        Profile::Notifications | Profile::Shards => 10_000,
         Profile::Workflows | Profile::Timers => 20_000,
         Profile::Offline if plant == Plant::Program(Bug::FiredLentOccurrence) => 10_000,
         Profile::Offline => 40_000,
@@ -287,4 +287,9 @@ fn an_exceeded_rate_is_found() {
 #[test]
 fn a_key_above_its_concurrency_is_found() {
     check_found(Plant::Program(Bug::FreedKey), Profile::Timers, 1, &["per-key"]);
+}
+
+#[test]
+fn a_source_that_keeps_firing_after_the_handover_is_found() {
+    check_found(Plant::Program(Bug::SourceKeepsFiring), Profile::Shards, 1, &["handed-over"]);
 }

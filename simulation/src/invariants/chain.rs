@@ -34,9 +34,9 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 found.push(format!("the stream of task {task} breaks at record {}", header.sequence));
             }
             if matches!(record.event, Event::TaskDeleted { .. }) {
-                gone.insert(task);
+                gone.insert((header.tenant, task));
             }
-            if gone.contains(&task) {
+            if gone.contains(&(header.tenant, task)) {
                 streams.remove(&(header.tenant, task));
             } else {
                 streams.insert((header.tenant, task), (stream.position, header.sequence));

@@ -20,9 +20,17 @@ use crate::evidence::{ClientRequest, ClientResponse, Evidence, ObservedTask, Ope
 type TaskVersionAt = (u64, Option<(u32, TaskState)>);
 
 pub(super) fn check(evidence: &Evidence, _histories: &TaskHistories) -> Vec<String> {
+    check_logs(evidence, evidence.records.iter().map(|record| (0, record)))
+}
+
+/// Checks against the interleaved logs of several clusters. Each record comes with the number of its cluster.
+pub(super) fn check_logs<'a>(
+    evidence: &Evidence,
+    logs: impl Iterator<Item = (usize, &'a Record)>,
+) -> Vec<String> {
     let mut found = Vec::new();
     let effects = effects(evidence);
-    let histories = histories(evidence);
+    let histories = histories(logs);
     for operation in &evidence.operations {
         let OperationOutcome::Done(done) = &operation.knowledge else { continue };
         let of = effects.get(&operation.number.to_string()).map_or(&[][..], Vec::as_slice);
@@ -96,12 +104,13 @@ fn before(evidence: &Evidence, time: u64) -> u64 {
 }
 
 /// The state history of every task.
-fn histories(evidence: &Evidence) -> BTreeMap<TaskId, Vec<TaskVersionAt>> {
+fn histories<'a>(logs: impl Iterator<Item = (usize, &'a Record)>) -> BTreeMap<TaskId, Vec<TaskVersionAt>> {
     let mut histories: BTreeMap<TaskId, Vec<TaskVersionAt>> = BTreeMap::new();
-    let mut replica = Replica::default();
-    for record in &evidence.records {
+    let mut replicas: BTreeMap<usize, Replica> = BTreeMap::new();
+    for (cluster, record) in logs {
+        let replica = replicas.entry(cluster).or_default();
         replica.evolve(record);
-        let Some(task) = record.event.task() else { continue };
+        let Some(task) = record.event.task().filter(|_| record.header.origin.is_none()) else { continue };
         let held = replica.task(record.header.tenant, task);
         let now = held.map(|task| (task.version, task.phase()));
         let history = histories.entry(task).or_default();

@@ -38,6 +38,7 @@ mod rates;
 mod retried;
 mod run_origins;
 mod served;
+pub(crate) mod shards;
 #[cfg(test)]
 mod tampering;
 mod task_history;
@@ -113,12 +114,15 @@ pub struct Judgement {
 /// Checks a run against all invariants.
 #[must_use]
 pub fn judge(evidence: &Evidence) -> Judgement {
+    judge_except(evidence, &[])
+}
+
+fn judge_except(evidence: &Evidence, excluded: &[&str]) -> Judgement {
     let histories = task_history::task_histories(evidence);
     let mut violations = evidence.seen.clone();
     let all_ahead = evidence.settings.ahead_ms() > 0;
-    for (invariant, check) in
-        CHECKS.into_iter().filter(|(name, _)| !all_ahead || !CLOCK_DEPENDENT.contains(name))
-    {
+    let checks = CHECKS.into_iter().filter(|(name, _)| !excluded.contains(name));
+    for (invariant, check) in checks.filter(|(name, _)| !all_ahead || !CLOCK_DEPENDENT.contains(name)) {
         let found = check(evidence, &histories);
         violations.extend(found.into_iter().map(|detail| Violation { invariant, detail }));
     }

@@ -6,6 +6,7 @@
 
 mod edits;
 mod loans;
+mod shards;
 mod timers;
 mod work;
 

@@ -122,23 +122,27 @@ impl World {
     }
 
     fn number_of(&self, tenant: &str) -> Option<TenantId> {
-        self.ledger.borrow().state().tenant_number(tenant)
+        self.home(tenant).ledger.borrow().state().tenant_number(tenant)
     }
 
     fn has_limit(&self, tenant: &str, gate: &ConcurrencyLimit) -> bool {
         let number = self.number_of(tenant);
-        number.is_some_and(|number| self.ledger.borrow().state().queue().limit(number, gate).is_some())
+        number.is_some_and(|number| {
+            self.home(tenant).ledger.borrow().state().queue().limit(number, gate).is_some()
+        })
     }
 
     fn is_queue_paused(&self, tenant: &str) -> bool {
         let number = self.number_of(tenant);
-        number.is_some_and(|number| self.ledger.borrow().state().queue().is_paused(number, &QUEUE.into()))
+        number.is_some_and(|number| {
+            self.home(tenant).ledger.borrow().state().queue().is_paused(number, &QUEUE.into())
+        })
     }
 
     /// A tenant's known targets, and whether each breaker was opened manually.
     fn breakers(&self, tenant: &str) -> Vec<(Arc<str>, bool)> {
         let Some(number) = self.number_of(tenant) else { return Vec::new() };
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(tenant).ledger.borrow();
         let known = ledger.state().queue().breakers_of(number);
         known
             .map(|(target, known)| (target.clone(), known.state == BreakerState::Open { until: None }))

@@ -188,7 +188,7 @@ impl Client {
                 17 | 18 => ClientRequest::ReadEvents(task),
                 some => match world.random_execution(tenant, rng, some < 22) {
                     Some(execution) if rng.per_mille(250) => {
-                        let run = world.run_of(execution);
+                        let run = world.run_of(tenant, execution);
                         if some < 22 { ClientRequest::CancelRun(run) } else { ClientRequest::RetryRun(run) }
                     }
                     Some(execution) if some < 22 => ClientRequest::Cancel(execution),
@@ -210,7 +210,7 @@ impl World {
         rng: &mut SimRng,
         now: Timestamp,
     ) -> Option<ClientRequest> {
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(tenant).ledger.borrow();
         let held = ledger.state().task(ledger.state().tenant_number(tenant)?, task)?;
         let changed = held.activity.overrides.keys().next().copied().filter(|_| rng.per_mille(300));
         let at = changed.or(held.next)?;
@@ -231,7 +231,7 @@ impl World {
         rng: &mut SimRng,
         now: Timestamp,
     ) -> Option<ClientRequest> {
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(tenant).ledger.borrow();
         let held = ledger.state().task(ledger.state().tenant_number(tenant)?, task)?;
         let definition = held.definition.open_definition().ok()?;
         let short = Behaviour::of(&definition.action).takes_ms <= BLOCKING_MS_MAX
@@ -243,7 +243,7 @@ impl World {
 
     /// A random execution of a tenant: an open one, or any that was ever scheduled.
     pub(super) fn random_execution(&self, tenant: &str, rng: &mut SimRng, open: bool) -> Option<ExecutionId> {
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(tenant).ledger.borrow();
         let number = ledger.state().tenant_number(tenant)?;
         if open {
             let executions = ledger.state().executions();
@@ -257,8 +257,8 @@ impl World {
     }
 
     /// The run that an execution belongs to.
-    fn run_of(&self, execution: ExecutionId) -> ExecutionId {
-        let ledger = self.ledger.borrow();
+    fn run_of(&self, tenant: &str, execution: ExecutionId) -> ExecutionId {
+        let ledger = self.home(tenant).ledger.borrow();
         ledger.state().execution(execution).map_or(execution, |open| open.run())
     }
 
@@ -291,6 +291,7 @@ impl World {
             (timeout, !rng.per_mille(lost), !rng.per_mille(lost))
         });
         let response = match self.random_node(request_delivered) {
+            _ if self.shard.is_some() && request_delivered => self.route(operation, timeout).await,
             Some(host) => self.call_node(host, timeout, move |service| serve(service, operation)).await,
             None => {
                 self.pause(timeout).await;
@@ -386,7 +387,7 @@ pub(super) fn caller(operation: Option<&Operation>) -> Caller {
     }
 }
 
-fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'static, OperationOutcome> {
+pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'static, OperationOutcome> {
     async move {
         let caller = caller(Some(&operation));
         let tasks = service.task_service();
@@ -517,6 +518,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         | ServiceError::Stopped { .. } => OperationOutcome::Unknown,
         ServiceError::Denied(_)
         | ServiceError::NotTaken { .. }
+        | ServiceError::ShardUnavailable { .. }
         | ServiceError::Cluster(_)
         | ServiceError::Broken { .. } => OperationOutcome::Refused(format!("unexpected: {error}")),
     }

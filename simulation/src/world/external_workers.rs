@@ -56,7 +56,7 @@ pub(super) async fn work(world: Rc<World>, number: u64) {
         let requested_at = world.context.now();
         let requester = caller.clone();
         let response = world
-            .call(WAIT_MS + REQUEST_TIMEOUT_MS, move |service| {
+            .call_home(tenant, WAIT_MS + REQUEST_TIMEOUT_MS, move |service| {
                 async move { service.worker_service().lease(&requester, &request).await }.boxed_local()
             })
             .await;
@@ -173,7 +173,7 @@ impl LeasedAttempt {
         let timeout = REQUEST_TIMEOUT_MS.min(self.lease_expires_at.saturating_sub(MARGIN_MS + sent));
         let heartbeat_response = self
             .world
-            .call(timeout, move |service| {
+            .call_home(&self.caller.principal.tenant, timeout, move |service| {
                 async move { service.worker_service().heartbeat(&caller, execution, token).await }
                     .boxed_local()
             })
@@ -199,6 +199,7 @@ impl LeasedAttempt {
         let stranger = TENANTS.into_iter().find(|tenant| *tenant != self.caller.principal.tenant);
         let stranger = stranger.map_or_else(|| self.caller.clone(), caller_of);
         for (caller, token) in [(self.caller.clone(), token - 1), (stranger, token)] {
+            let tenant = caller.principal.tenant.clone();
             let of_another = caller.principal.tenant != self.caller.principal.tenant;
             let send_false_reports = move |service: Service| {
                 async move {
@@ -221,7 +222,8 @@ impl LeasedAttempt {
             if left == 0 {
                 return;
             }
-            let responses = self.world.call(REQUEST_TIMEOUT_MS.min(left), send_false_reports).await;
+            let responses =
+                self.world.call_home(&tenant, REQUEST_TIMEOUT_MS.min(left), send_false_reports).await;
             for response in responses.into_iter().flatten() {
                 self.world.counts.borrow_mut().lies += 1;
                 // Another tenant must not even learn that the execution exists.
@@ -252,7 +254,7 @@ impl LeasedAttempt {
             let token = self.leased.token;
             let reported = self
                 .world
-                .call(REQUEST_TIMEOUT_MS, move |service| {
+                .call_home(&self.caller.principal.tenant, REQUEST_TIMEOUT_MS, move |service| {
                     async move {
                         service
                             .worker_service()

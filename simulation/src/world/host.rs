@@ -97,6 +97,8 @@ pub(super) struct Running {
     pub(super) inbox: mpsc::UnboundedSender<NodeRequest>,
     pub(super) inside: Rc<RefCell<ProcessState>>,
     pub(super) frozen_since: Option<u64>,
+    /// The elections that the cluster had before this process started.
+    pub(super) earlier_elections: u64,
 }
 
 /// The state that a process exposes to the simulation.
@@ -121,6 +123,11 @@ pub(super) fn address(id: NodeId) -> Address {
 }
 
 impl World {
+    /// The cluster's name.
+    pub(super) fn name(&self) -> &'static str {
+        self.shard.as_ref().map_or(CLUSTER, |shard| shard.name)
+    }
+
     /// Whether a member lacks the program. If all did, its tasks would rightly wait forever.
     fn someone_lacks_program(&self) -> bool {
         self.hosts.borrow().values().any(|host| !host.retired && host.lacks_program)
@@ -136,7 +143,7 @@ impl Host {
         let (disk, slots) = context.draw(|rng| (rng.bits(), rng.pick(&[2, 6, 20])));
         let log = MemoryDisk::new();
         world.planted.plant_in_disk(&log);
-        let mut options = Options { snapshot_entries, log_entries_kept, ..Options::new(CLUSTER) };
+        let mut options = Options { snapshot_entries, log_entries_kept, ..Options::new(world.name()) };
         world.planted.plant_in_options(&mut options);
         let this = Self {
             id,
@@ -234,7 +241,7 @@ impl Host {
             world: world.clone(),
             machine,
             id: self.id,
-            local: Local { cluster: CLUSTER.into(), node: self.id.0, disk: self.disk },
+            local: Local { cluster: world.name().into(), node: self.id.0, disk: self.disk },
             log: self.log.clone(),
             read_models: self.read_models.clone(),
             files: self.files.clone(),
@@ -251,7 +258,13 @@ impl Host {
         if self.log_health == LogHealth::Damaged {
             self.log_health = LogHealth::Inspected;
         }
-        self.running = Some(Running { process, inbox, inside, frozen_since: None });
+        self.running = Some(Running {
+            process,
+            inbox,
+            inside,
+            frozen_since: None,
+            earlier_elections: world.elections.count(),
+        });
     }
 }
 
@@ -333,6 +346,7 @@ async fn run(
     inside: Rc<RefCell<ProcessState>>,
 ) {
     let machine = start.machine.clone();
+    let link = start.world.shard.as_ref().map(|shard| shard.link.clone());
     let node = match Node::start(start.parts()).await {
         Ok(node) => node,
         Err(error) => {
@@ -340,6 +354,9 @@ async fn run(
             return;
         }
     };
+    if let Some(link) = link {
+        node.service.shard_service().connect(link);
+    }
     let ready = NodeHandles { machine, projections: node.projections.clone() };
     inside.borrow_mut().ready = Some(ready);
     let ended = loop {

@@ -37,8 +37,10 @@ impl Ledger {
 
     /// Records that a node applied an entry at a simulated time. Returns a description of any disagreement.
     pub(super) fn applied(&mut self, node: NodeId, applied: &Applied, now: u64) -> Option<String> {
-        let last = applied.records.last()?;
-        let hashes: Vec<u8> = applied.records.iter().flat_map(|record| record.hash.0).collect();
+        let mut records: Vec<&Record> = applied.copied.iter().chain(applied.records.iter()).collect();
+        records.sort_by_key(|record| record.header.ordinal);
+        let last = *records.last()?;
+        let hashes: Vec<u8> = records.iter().flat_map(|record| record.hash.0).collect();
         let digest = Hash::of(&hashes);
         match self.entries.get(&applied.index) {
             Some((_, known)) if *known == digest => None,
@@ -53,8 +55,8 @@ impl Ledger {
                 applied.index
             )),
             None => {
-                applied.records.iter().for_each(|record| self.state.evolve(record));
-                self.records.extend(applied.records.iter().cloned());
+                records.iter().for_each(|record| self.state.evolve(record));
+                self.records.extend(records.into_iter().cloned());
                 self.entries.insert(applied.index, (now, digest));
                 None
             }

@@ -25,6 +25,7 @@ mod notifications;
 mod operator;
 mod process;
 mod quorum;
+pub(crate) mod shards;
 mod storage;
 mod target;
 mod timer_clients;
@@ -64,8 +65,10 @@ const EXTERNAL_WORKERS: u64 = 3;
 /// A run stops after this many violations.
 const VIOLATIONS_MAX: usize = 20;
 
-/// One run.
+/// One cluster and its environment.
 pub struct World {
+    /// Set if the run has two clusters.
+    shard: Option<shards::Shard>,
     context: SimContext,
     settings: Settings,
     planted: Planted,
@@ -95,7 +98,8 @@ pub struct World {
     over: Cell<bool>,
 }
 
-/// Runs a seed to its end, and returns the evidence and the trace.
+/// Runs a seed to its end, and returns the evidence and the trace. This is always one cluster: only
+/// [`run::run`](crate::run::run) starts the two of [`Profile::Shards`].
 ///
 /// # Errors
 /// Tokio's error if the runtime cannot be created.
@@ -118,18 +122,28 @@ pub(crate) fn run_with_receivers(
     planted: Planted,
     verbose: bool,
 ) -> std::io::Result<(Evidence, NotificationEvidence, TraceDigest)> {
+    in_runtime(seed, profile, planted, async |rng| {
+        let world = World::new(rng, profile.settings_for(active_ms), planted, verbose);
+        world.clone().simulate().await;
+        let trace = world.context.trace();
+        (world.close(), world.receivers.take(), trace)
+    })
+}
+
+/// Runs a simulation in virtual time, with all sources of randomness seeded.
+fn in_runtime<T>(
+    seed: u64,
+    profile: Profile,
+    planted: Planted,
+    simulation: impl AsyncFnOnce(SimRng) -> T,
+) -> std::io::Result<T> {
     let mut rng = SimRng::new(seed.wrapping_mul(8) + profile as u64);
     escapement_raft::runtime::seed(u64::try_from(rng.bits() >> 64).unwrap_or(seed));
     planted.plant();
     let order = RngSeed::from_bytes(&rng.bits().to_be_bytes());
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).rng_seed(order).build()?;
     let tasks = LocalSet::new();
-    let outcome = tasks.block_on(&runtime, async {
-        let world = World::new(rng, profile.settings_for(active_ms), planted, verbose);
-        world.clone().simulate().await;
-        let trace = world.context.trace();
-        (world.close(), world.receivers.take(), trace)
-    });
+    let outcome = tasks.block_on(&runtime, simulation(rng));
     // Drop the remaining tasks before the next seed begins.
     drop(tasks);
     Ok(outcome)
@@ -139,9 +153,19 @@ impl World {
     fn new(mut rng: SimRng, settings: Settings, planted: Planted, verbose: bool) -> Rc<Self> {
         let epoch = rng.pick(&EPOCHS);
         let count = rng.pick(&[3_u64, 3, 5, 4]);
-        let context = SimContext::new(epoch, rng, verbose);
+        Self::with_nodes(SimContext::new(epoch, rng, verbose), count, settings, planted, None)
+    }
+
+    fn with_nodes(
+        context: SimContext,
+        count: u64,
+        settings: Settings,
+        planted: Planted,
+        shard: Option<shards::Shard>,
+    ) -> Rc<Self> {
         let network_faults = Arc::new(Network::new(&context));
         let world = Rc::new(Self {
+            shard,
             target: Target::new(&context),
             receivers: Receivers::default(),
             network: MemoryNetwork::with_faults(network_faults.clone()),
@@ -175,18 +199,26 @@ impl World {
         world
     }
 
-    async fn simulate(self: Rc<Self>) {
+    /// Starts the operator, the observers and the faults.
+    fn start_environment(self: &Rc<Self>) {
         tokio::task::spawn_local(operator::supervise(self.clone()));
         tokio::task::spawn_local(operator::operate(self.clone()));
         tokio::task::spawn_local(watch::compare(self.clone()));
         tokio::task::spawn_local(quorum::watch(self.clone()));
         if self.settings.fault_gap_ms > 0 {
             tokio::task::spawn_local(faults::inject_faults(self.clone()));
-            tokio::task::spawn_local(faults::crash_leaders(self.clone()));
+            // Shards lose their leaders at the steps of moves instead.
+            if self.shard.is_none() {
+                tokio::task::spawn_local(faults::crash_leaders(self.clone()));
+            }
         }
         if self.settings.ahead_ms() > 0 {
             tokio::task::spawn_local(faults::run_ahead(self.clone()));
         }
+    }
+
+    async fn simulate(self: Rc<Self>) {
+        self.start_environment();
         if self.settings.profile == Profile::Notifications {
             let healing = async {
                 self.pause(self.settings.active_ms).await;
@@ -195,6 +227,13 @@ impl World {
             futures::future::join(healing, notifications::run(self.clone())).await;
             return watch::settle(&self).await;
         }
+        self.start_workload();
+        self.pause(self.settings.active_ms).await;
+        self.heal();
+        watch::settle(&self).await;
+    }
+
+    fn start_workload(self: &Rc<Self>) {
         for number in 0..self.settings.clients {
             tokio::task::spawn_local(clients::run_client(self.clone(), number));
         }
@@ -206,16 +245,13 @@ impl World {
             tokio::task::spawn_local(timer_clients::operate(self.clone()));
         }
         if self.settings.profile.has_agents() {
-            agents::start(&self);
+            agents::start(self);
         }
         tokio::task::spawn_local(admission_changes::revert_changes(self.clone()));
         tokio::task::spawn_local(clients::run_quiet_client(self.clone(), self.settings.clients));
         for number in 0..EXTERNAL_WORKERS {
             tokio::task::spawn_local(external_workers::work(self.clone(), number));
         }
-        self.pause(self.settings.active_ms).await;
-        self.heal();
-        watch::settle(&self).await;
     }
 
     /// Ends all faults and stops the clients.
@@ -272,6 +308,7 @@ impl World {
     }
 
     fn violate(&self, invariant: &'static str, detail: String) {
+        let detail = self.labelled(detail);
         self.context.note(&[99], || format!("VIOLATION {invariant}: {detail}"));
         self.seen.borrow_mut().push(Violation { invariant, detail });
     }
@@ -291,9 +328,14 @@ impl World {
                     .records
                     .iter()
                     .fold(0, |content: u64, record| content.rotate_left(7) ^ first_eight(&record.hash));
-                world.context.note(&[31, id.0, applied.index, content], || describe_applied(id, &applied));
+                world.context.note(&[31, id.0, applied.index, content], || {
+                    world.labelled(describe_applied(id, &applied))
+                });
                 let now = world.context.now();
                 let wrong = world.ledger.borrow_mut().applied(id, &applied, now);
+                if let Some(shard) = &world.shard {
+                    shard.applied.notify_one();
+                }
                 if let Some(wrong) = wrong {
                     world.violate("agreement", wrong);
                 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use escapement_actors::ports::{Storage, Tree};
 use escapement_actors::projection::{ExecutionQuery, Failure, Projections, dump};
@@ -31,6 +32,8 @@ const COMPARE_INTERVAL_MS: u64 = 2_000;
 const SETTLED_BEHIND_MS: i64 = 3_000;
 /// How long a drained cluster must stay idle, in ms.
 const IDLE_MS: u64 = 5_000;
+/// How long a healthy node may take to erase a tenant.
+const ERASED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Periodically compares every node's state with the fold of the observed records.
 pub(super) async fn compare(world: Rc<World>) {
@@ -68,7 +71,11 @@ pub(super) async fn settle(world: &Rc<World>) {
         }
         world.pause(500).await;
     }
-    world.check_host_output().await;
+    // The check knows where output is stored only for a tenant that never moved.
+    if world.shard.is_none() {
+        world.check_host_output().await;
+    }
+    world.erase_deleted().await;
     world.compare_states();
     world.compare_histories().await;
 }
@@ -224,6 +231,28 @@ impl World {
             };
             // A failed pause is retried in the next round.
             let _ = self.call_node(host, 8_000, pause).await;
+        }
+    }
+
+    /// Erases the copies of refused tenants, as the binary does in the background. Until then, each node has the rows
+    /// that it happened to write before the deletion.
+    async fn erase_deleted(&self) {
+        let deletions = self.ledger.borrow().state().deletions().clone();
+        for (id, ready) in self.members() {
+            let Some(NodeHandles { projections, .. }) = ready else { continue };
+            for (tenant, deletion) in &deletions {
+                let outcome =
+                    tokio::time::timeout(ERASED_WITHIN, projections.erase(*tenant, *deletion)).await;
+                let problem = match outcome {
+                    Ok(Ok(_)) => continue,
+                    Ok(Err(failure)) => failure.to_string(),
+                    Err(timeout) => timeout.to_string(),
+                };
+                self.report_unless_injected(
+                    id,
+                    &format!("node {id} cannot erase tenant {}: {problem}", tenant.0),
+                );
+            }
         }
     }
 

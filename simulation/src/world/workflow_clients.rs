@@ -101,7 +101,7 @@ impl World {
     }
 
     fn random_open(&self, rng: &mut SimRng, is_wanted: impl Fn(&Execution) -> bool) -> Option<ExecutionId> {
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(TENANT).ledger.borrow();
         let tenant = ledger.state().tenant_number(TENANT)?;
         let open =
             ledger.state().executions().values().filter(|open| open.tenant == tenant && is_wanted(open));
@@ -111,7 +111,7 @@ impl World {
 
     /// A step or a run that has ended recently.
     fn random_ended(&self, rng: &mut SimRng, is_step: bool, may_have_succeeded: bool) -> Option<ExecutionId> {
-        let ledger = self.ledger.borrow();
+        let ledger = self.home(TENANT).ledger.borrow();
         let tenant = ledger.state().tenant_number(TENANT)?;
         let recent = ledger.records().iter().rev().filter(|record| record.header.tenant == tenant);
         let ended = recent.take(RECENT_RECORDS).filter_map(|record| match &record.event {

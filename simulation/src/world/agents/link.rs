@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 
+use super::TENANT;
 use crate::world::World;
 
 /// Messages per thousand that are lost, and that are slow, while faults are active.
@@ -84,15 +85,21 @@ impl Link {
     }
 
     async fn exchange(&self, request: SyncRequest) -> Option<Result<SyncResponse, SyncError>> {
+        let home = self.world.home(TENANT);
         let is_moved = self.world.context.draw(|rng| rng.per_mille(MOVED_PER_MILLE));
-        let current = self.node.get().filter(|node| !is_moved && self.world.is_member_awake(*node));
-        self.node.set(current.or_else(|| self.world.random_node(true)));
+        let current = self.node.get().filter(|node| !is_moved && home.is_member_awake(*node));
+        self.node.set(current.or_else(|| home.random_node(true)));
         let node = self.node.get();
         self.travel(&[Partition::Silent]).await?;
-        let agent = self.agent.clone();
-        let sync =
-            move |service| async move { LocalCluster::new(service, agent).sync(request).await }.boxed_local();
-        let response = self.world.call_node(node?, SILENCE_MS, sync).await;
+        let (number, name) = self.agent.clone();
+        let sync = move |service, tenant| {
+            async move { LocalCluster::new(service, (tenant, name)).sync(request).await }.boxed_local()
+        };
+        let response = if home.shard.is_some() {
+            home.call_in_stay(node?, TENANT, SILENCE_MS, sync).await
+        } else {
+            home.call_node(node?, SILENCE_MS, move |service| sync(service, number)).await
+        };
         if !matches!(response, Some(Ok(_))) && self.node.get() == node {
             self.node.set(None);
         }

@@ -72,7 +72,8 @@ async fn insist<T: 'static, F: Future<Output = Result<T, ServiceError>> + 'stati
 ) -> T {
     loop {
         let request = request.clone();
-        if let Some(Ok(done)) = world.call(REQUEST_TIMEOUT_MS, |service| request(service).boxed_local()).await
+        if let Some(Ok(done)) =
+            world.call_home(TENANT, REQUEST_TIMEOUT_MS, |service| request(service).boxed_local()).await
         {
             return done;
         }
@@ -91,7 +92,7 @@ async fn join(world: &World, number: u64) -> Option<AgentId> {
     let request =
         JoinRequest { token: token.expose(), name: name.to_string(), key_digest: Hash::of(name.as_bytes()) };
     insist(world, |service| async move { service.agent_service().join(&request, "join".into()).await }).await;
-    Some((world.ledger.borrow().state().tenant_number(TENANT)?, name))
+    Some((world.home(TENANT).ledger.borrow().state().tenant_number(TENANT)?, name))
 }
 
 async fn run_host(world: Rc<World>, number: u64) {
