@@ -31,6 +31,9 @@ pub struct Applied {
     /// Whether the state was replaced by a snapshot at `index`. Data derived from earlier records may then
     /// have a gap.
     pub restored: bool,
+    /// The records that the entry copied from another cluster. They are history: nothing may act on them. In each hash
+    /// chain they precede the other records.
+    pub copied: Arc<Vec<Record>>,
 }
 
 /// The replicated state on this node.
@@ -113,7 +116,8 @@ impl Machine {
             .map(|response: CommandResponse| Bytes::from(response.encode()))
             .collect();
         // Publish before releasing the lock, so that readers see an index that matches the state.
-        self.publish(Applied { index, records: records.into(), restored: false });
+        let copied: Vec<Record> = records.extract_if(.., |record| record.header.origin.is_some()).collect();
+        self.publish(Applied { index, records: records.into(), copied: copied.into(), restored: false });
         drop(state);
         Ok(responses)
     }
@@ -121,7 +125,7 @@ impl Machine {
     /// Records an entry without commands.
     pub fn advance(&self, index: u64) {
         let state = self.state.write();
-        self.publish(Applied { index, records: Arc::default(), restored: false });
+        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: false });
         drop(state);
     }
 
@@ -191,7 +195,7 @@ impl Machine {
         let mut state = self.state.write();
         *state = restored;
         self.restored.store(index, Ordering::SeqCst);
-        self.publish(Applied { index, records: Arc::default(), restored: true });
+        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: true });
         drop(state);
     }
 
@@ -207,14 +211,14 @@ impl Machine {
         let mut state = self.state.write();
         let index = self.applied() + 1;
         let records = settle(&mut state, index)?.into();
-        self.publish(Applied { index, records, restored: false });
+        self.publish(Applied { index, records, copied: Arc::default(), restored: false });
         drop(state);
         Ok(())
     }
 
     fn publish(&self, applied: Applied) {
         let index = applied.index;
-        self.recorded.fetch_add(applied.records.len() as u64, Ordering::SeqCst);
+        self.recorded.fetch_add((applied.records.len() + applied.copied.len()) as u64, Ordering::SeqCst);
         self.subscribers.lock().retain(|_, subscriber| subscriber.send(applied.clone()).is_ok());
         self.applied.send_replace(index);
     }

@@ -170,6 +170,16 @@ impl Group {
         self.inner.proposer.propose(command).await
     }
 
+    /// As [`Group::propose`], for a command of up to
+    /// [`LARGE_COMMAND_BYTES_MAX`](crate::limits::LARGE_COMMAND_BYTES_MAX).
+    /// One that exceeds the size of an entry gets an entry of its own.
+    ///
+    /// # Errors
+    /// As [`Group::propose`].
+    pub async fn propose_large(&self, command: Bytes) -> Result<Committed, ProposeError> {
+        self.inner.proposer.propose_up_to(crate::limits::LARGE_COMMAND_BYTES_MAX, command).await
+    }
+
     /// Waits until this node has applied everything that was committed anywhere before the call, and
     /// returns the index that proves it. A read of the applied state is linearizable after it.
     ///

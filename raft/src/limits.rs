@@ -6,6 +6,9 @@
 /// Commands in one log entry, in bytes, counted without the codec's overhead.
 pub const ENTRY_BYTES_MAX: usize = 256 * KIB;
 
+/// A command that has a log entry to itself, in bytes.
+pub const LARGE_COMMAND_BYTES_MAX: usize = MIB;
+
 /// Commands in one log entry.
 pub const ENTRY_COMMANDS_MAX: usize = 8_192;
 
@@ -44,7 +47,8 @@ const MIB: usize = 1_024 * KIB;
 /// The codec's maximum overhead for a full entry: a length of up to nine bytes per command.
 const ENTRY_OVERHEAD: usize = ENTRY_COMMANDS_MAX * 9 + KIB;
 
-const _: () = assert!(APPEND_BYTES_TARGET as usize + ENTRY_BYTES_MAX + ENTRY_OVERHEAD < FRAME_BYTES_MAX);
+const _: () =
+    assert!(APPEND_BYTES_TARGET as usize + LARGE_COMMAND_BYTES_MAX + ENTRY_OVERHEAD < FRAME_BYTES_MAX);
 const _: () = assert!(SNAPSHOT_CHUNK_BYTES + KIB < FRAME_BYTES_MAX);
 const _: () = assert!(APPLICATION_BYTES_MAX + KIB < FRAME_BYTES_MAX);
 const _: () = assert!(SNAPSHOTS_KEPT >= 1);

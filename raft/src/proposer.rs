@@ -106,8 +106,15 @@ impl Proposer {
     }
 
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Committed, ProposeError> {
+        self.propose_up_to(self.options.entry_bytes, command).await
+    }
+
+    pub(crate) async fn propose_up_to(
+        &self,
+        limit: usize,
+        command: Bytes,
+    ) -> Result<Committed, ProposeError> {
         let bytes = command.len();
-        let limit = self.options.entry_bytes;
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
         }

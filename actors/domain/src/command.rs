@@ -62,6 +62,9 @@ impl Command {
     /// # Errors
     /// [`CodecError`] when the bytes are not a command, or one of a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        if bytes.first().is_some_and(|version| *version >= crate::shard::FORMAT) {
+            return codec::decode::<_, { crate::shard::COMMAND_BYTES_MAX }>("command", bytes);
+        }
         codec::decode::<_, COMMAND_BYTES_MAX>("command", bytes)
     }
 }
@@ -435,6 +438,8 @@ pub enum Request {
         /// The format version that added this variant.
         since: Since<21>,
     },
+    /// A step of moving or importing a tenant.
+    Shard(Box<crate::shard::ShardRequest>, Since<22>),
 }
 
 /// An override of one future occurrence.

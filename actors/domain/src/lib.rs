@@ -34,6 +34,7 @@ pub mod replica;
 pub mod response;
 pub mod schedule;
 pub mod security;
+pub mod shard;
 pub mod sparse_box;
 pub mod spelling;
 pub mod task;

@@ -91,6 +91,8 @@ pub enum Bug {
     ForgottenStarts,
     /// The end of one attempt frees all slots of its key.
     FreedKey,
+    /// The source of a move keeps firing after the handover.
+    SourceKeepsFiring,
 }
 
 #[cfg(feature = "planted")]

@@ -99,6 +99,23 @@ pub struct RecordHeader {
     /// How often logged time had gone back by then, this record included.
     #[serde(with = "Since::<10>")]
     pub corrections: u32,
+    /// Set if the record was copied from another cluster. `tenant`, `log_index` and `ordinal` then give its position
+    /// in this cluster, and the hash covers the original ones. A copied record does not change the tenant's state.
+    #[serde(skip)]
+    pub origin: Option<Box<RecordOrigin>>,
+}
+
+/// The position of a copied record in the cluster that created it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RecordOrigin {
+    /// The tenant's number there.
+    pub tenant: TenantId,
+    /// The index of the log entry there.
+    pub log_index: u64,
+    /// Its position among the records of that entry.
+    pub ordinal: u32,
+    /// Whether this cluster's copy of the hash chain begins with it. The source had pruned any earlier records.
+    pub is_first: bool,
 }
 
 impl RecordHeader {
@@ -106,6 +123,32 @@ impl RecordHeader {
     #[must_use]
     pub fn log_time(&self) -> LogTime {
         LogTime { corrections: self.corrections, at: self.at }
+    }
+
+    /// The header as it was created and hashed.
+    #[must_use]
+    pub fn original(&self) -> Self {
+        let mut header = self.clone();
+        if let Some(origin) = header.origin.take() {
+            header.tenant = origin.tenant;
+            header.log_index = origin.log_index;
+            header.ordinal = origin.ordinal;
+        }
+        header
+    }
+
+    /// The log index that the hash covers.
+    #[must_use]
+    pub fn original_log_index(&self) -> u64 {
+        self.origin.as_ref().map_or(self.log_index, |origin| origin.log_index)
+    }
+
+    /// Gives an original header its position in the cluster that it was copied to.
+    #[must_use]
+    pub fn copied_to(self, tenant: TenantId, log_index: u64, ordinal: u32, is_first: bool) -> Self {
+        let origin =
+            RecordOrigin { tenant: self.tenant, log_index: self.log_index, ordinal: self.ordinal, is_first };
+        Self { tenant, log_index, ordinal, origin: Some(Box::new(origin)), ..self }
     }
 }
 
@@ -183,7 +226,10 @@ pub fn link(header: &RecordHeader, body: &[u8], previous: Hash) -> Hash {
 /// As [`link`], with an empty buffer for the header.
 fn link_by(mut bytes: Vec<u8>, header: &RecordHeader, body: &[u8], previous: Hash) -> Hash {
     let version = version_of(body);
-    codec::encode_into(version, header, &mut bytes);
+    match header.origin {
+        Some(_) => codec::encode_into(version, &header.original(), &mut bytes),
+        None => codec::encode_into(version, header, &mut bytes),
+    }
     link_encoded(version, &bytes, digest_of(body), previous)
 }
 
@@ -254,6 +300,7 @@ mod tests {
             command: None,
             stream: None,
             corrections: 0,
+            origin: None,
         }
     }
 

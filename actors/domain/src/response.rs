@@ -462,6 +462,9 @@ pub enum Rejection {
     /// A request about timers was rejected.
     #[error("{0}")]
     Timer(crate::timer::TimerRejection, Since<21>),
+    /// A step of a move, or a command of a tenant that is not active here.
+    #[error("{0}")]
+    Shard(crate::shard::ShardRejection, Since<22>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

@@ -405,7 +405,7 @@ impl DispatcherActor {
         self.dependencies.machine.read(|replica| {
             attempts.drop_unless_granted(|execution| token_of(replica, execution, (node, incarnation)));
             for (execution, running) in &mut attempts.running {
-                if replica.execution(*execution).is_some_and(|open| open.cancelling.is_some()) {
+                if replica.attempt(*execution).is_some_and(|attempt| attempt.is_cancelled) {
                     running.cancelled = true;
                     running.handle.cancel();
                 }
@@ -471,8 +471,8 @@ impl StreamHandler<Applied> for DispatcherActor {
                 _ => {}
             }
         }
-        if applied.records.iter().any(|record| matches!(record.event, Event::Tenant(_))) {
-            // Deleting a tenant revokes the grants of its attempts.
+        if applied.records.iter().any(|record| matches!(record.event, Event::Tenant(_) | Event::Shard(..))) {
+            // Deleting a tenant revokes the grants of its attempts, and another shard may cancel those of a moved one.
             self.reconcile(ctx);
             return;
         }

@@ -43,12 +43,10 @@ pub(super) fn granted(
     node: NodeId,
     incarnation: Incarnation,
 ) -> Option<Granted> {
-    let open = replica.execution(execution)?;
-    let grant = open.grant().filter(|grant| grant.of_node() == Some((node, incarnation)))?;
-    let cancelling = open.cancelling.is_some();
-    let token = grant.token;
-    let work = work_of(replica, open, grant.token);
-    Some(Granted { tenant: open.tenant, execution, token, cancelling, work })
+    let attempt = replica.attempt(execution).filter(|it| it.grant.of_node() == Some((node, incarnation)))?;
+    let token = attempt.grant.token;
+    let work = work_of(attempt.state, attempt.open, token);
+    Some(Granted { tenant: attempt.tenant, execution, token, cancelling: attempt.is_cancelled, work })
 }
 
 /// Returns the fencing token under which an incarnation holds an execution.
@@ -57,7 +55,7 @@ pub(super) fn token_of(
     execution: ExecutionId,
     worker: (NodeId, Incarnation),
 ) -> Option<u64> {
-    let grant = replica.execution(execution)?.grant()?;
+    let grant = replica.attempt(execution)?.grant;
     (grant.of_node() == Some(worker)).then_some(grant.token)
 }
 

@@ -10,6 +10,7 @@ use escapement_domain::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::window::Recalled;
 use escapement_domain::response::{CommandResponse, Rejection};
+use escapement_domain::shard::{self, ShardStep};
 use escapement_domain::task::plan::{self, Delay, Timetable};
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::{Stamp, Timestamp};
@@ -88,10 +89,11 @@ impl Proposer {
         if matches!(origin, Origin::Client(_)) && adds_work(&request) && self.room.is_exhausted() {
             return Err(SubmitError::NoRoom);
         }
+        let limit =
+            if matches!(request, Request::Shard(..)) { shard::COMMAND_BYTES_MAX } else { COMMAND_BYTES_MAX };
         let command = Command { stamp, origin, request }.encode();
-        if command.len() > COMMAND_BYTES_MAX {
-            let detail =
-                format!("the request takes {} bytes; at most {COMMAND_BYTES_MAX} are allowed", command.len());
+        if command.len() > limit {
+            let detail = format!("the request takes {} bytes; at most {limit} are allowed", command.len());
             return Err(unschedulable("", detail));
         }
         self.log.propose(command).await
@@ -143,6 +145,12 @@ pub(super) async fn execute_idempotently<C: Future<Output = Result<CommandRespon
 /// Whether a request adds data or work. Requests that end, pause or remove work are accepted even on a full
 /// disk.
 fn adds_work(request: &Request) -> bool {
+    if let Request::Shard(request, _) = request {
+        return matches!(
+            request.step,
+            ShardStep::Prepare { .. } | ShardStep::Copy { .. } | ShardStep::Stage(..)
+        );
+    }
     if let Request::ChangeTasks(changes) = request {
         return changes.items.iter().any(|(_, change)| !matches!(change, TaskChange::Delete { .. }));
     }

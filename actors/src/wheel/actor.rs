@@ -16,6 +16,7 @@ use escapement_domain::limits::WAITS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, CommandResponse};
+use escapement_domain::shard::ShardFact;
 use escapement_domain::task::state::Task;
 use escapement_domain::timer::TimerRequest;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -511,10 +512,12 @@ impl StreamHandler<Leadership> for WheelActor {
 impl StreamHandler<Applied> for WheelActor {
     fn handle(&mut self, applied: Applied, ctx: &mut Self::Context) {
         let Some(running_wheel) = &mut self.running_wheel else { return };
-        let is_correction =
-            |record: &Record| matches!(record.event, Event::Corrected(CorrectionEvent::Clock { .. }));
+        let needs_refill = |record: &Record| {
+            matches!(record.event, Event::Corrected(CorrectionEvent::Clock { .. }))
+                || matches!(record.event.shard_fact(), Some(ShardFact::Installed { .. }))
+        };
         // All deadlines may have changed.
-        if applied.restored || applied.records.iter().any(is_correction) {
+        if applied.restored || applied.records.iter().any(needs_refill) {
             let term = running_wheel.term;
             self.begin(term, ctx);
             return;

@@ -73,7 +73,12 @@ impl Log for GroupLog {
         Box::pin(async move {
             await_format(&machine, version_of(&command)).await?;
             let since = clock.monotonic();
-            let committed = group.propose(Bytes::from(command)).await.map_err(map_propose_error)?;
+            let committed = match version_of(&command) {
+                // The move of a tenant copies events, which can be larger than the commands that caused them.
+                escapement_domain::shard::FORMAT.. => group.propose_large(Bytes::from(command)).await,
+                _ => group.propose(Bytes::from(command)).await,
+            };
+            let committed = committed.map_err(map_propose_error)?;
             observer.committed(clock.monotonic().saturating_sub(since));
             CommandResponse::decode(&committed.answer)
                 .map_err(|error| SubmitError::Stopped { reason: error.to_string().into() })

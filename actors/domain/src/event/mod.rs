@@ -528,4 +528,6 @@ pub enum Event {
     Agent(crate::agent::AgentEvent, Since<20>),
     /// A timer was set or cancelled.
     Timer(crate::timer::TimerEvent, Since<21>),
+    /// A move or import of a tenant progressed.
+    Shard(Box<crate::shard::ShardEvent>, Since<22>),
 }

@@ -64,6 +64,7 @@ impl Event {
             Self::LegalHold(event) => event.name(),
             Self::Hook(event, _) => event.name(),
             Self::Timer(event, _) => event.name(),
+            Self::Shard(event, _) => event.fact.name(),
             Self::Agent(event, _) => event.name(),
             Self::Alert(event) => event.name(),
             Self::Tenant(event) => event.name(),
@@ -111,6 +112,15 @@ impl Event {
             Self::Workflow(event, _) => Some(event.task()),
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
+            _ => None,
+        }
+    }
+
+    /// The fact, if the event belongs to a move or import.
+    #[must_use]
+    pub fn shard_fact(&self) -> Option<&crate::shard::ShardFact> {
+        match self {
+            Self::Shard(event, _) => Some(&event.fact),
             _ => None,
         }
     }

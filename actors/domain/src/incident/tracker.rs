@@ -192,4 +192,9 @@ impl Tracker {
         }
         self.outboxes.values_mut().for_each(|outbox| outbox.rewind(back));
     }
+
+    /// Continues in the log of another cluster, if it reads cluster events.
+    pub(crate) fn follow_cluster_from(&mut self, sequence: u64) {
+        self.cluster_position = self.cluster_position.map(|_| sequence);
+    }
 }

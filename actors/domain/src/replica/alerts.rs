@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{ALERTS_MAX, ALERTS_RAISED_MAX};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
@@ -58,6 +59,10 @@ impl Alerts {
     /// All rules, with their tenants.
     pub fn all(&self) -> impl Iterator<Item = (TenantId, &Arc<str>, &StoredAlert)> {
         self.0.iter().map(|((tenant, name), stored)| (*tenant, name, stored))
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        self.0.extend(transfer.entries(&source.0));
     }
 }
 

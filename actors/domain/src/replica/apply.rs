@@ -44,6 +44,14 @@ impl Replica {
     /// ```
     pub fn apply(&mut self, index: u64, command: &Command, records: &mut Vec<Record>) -> CommandResponse {
         match &command.origin {
+            // The steps of a move are idempotent. Remembering one would write to a tenant that may be the moving one.
+            Origin::Client(client) if matches!(command.request, Request::Shard(..)) => {
+                let mut step = ApplyContext::new(self, index, command.stamp, Some(client), records);
+                let outcome = step.execute(&command.request);
+                step.as_scheduler(ApplyContext::follow_monitors);
+                step.as_scheduler(ApplyContext::follow_and_grant);
+                CommandResponse { index, outcome }
+            }
             Origin::Scheduler => {
                 let mut step = ApplyContext::new(self, index, command.stamp, None, records);
                 let outcome = step.execute(&command.request);
@@ -59,6 +67,9 @@ impl Replica {
                         return CommandResponse { index, outcome: Err(rejection) };
                     }
                     None => {}
+                }
+                if let Err(rejection) = self.check_resident(&client.tenant) {
+                    return CommandResponse { index, outcome: Err(rejection) };
                 }
                 let mut step = ApplyContext::new(self, index, command.stamp, Some(client), records);
                 let outcome = step.admit(&client.tenant, known).and_then(|()| step.execute(&command.request));
@@ -175,6 +186,7 @@ impl<'a> ApplyContext<'a> {
             command: self.client.map(|client| client.command),
             stream,
             corrections: self.replica.corrections.count + u32::from(corrected),
+            origin: None,
         };
         let record = Record::chain(header, event, head.hash);
         debug_assert!(
@@ -183,6 +195,14 @@ impl<'a> ApplyContext<'a> {
             "a record uses a format that not every member can read"
         );
         self.replica.evolve_in(slot.flatten(), &record);
+        self.records.push(record);
+    }
+
+    /// Appends a record of another cluster to a hash chain, under its original hash.
+    pub(super) fn record_copy(&mut self, tenant: TenantId, mut record: Record, is_first: bool) {
+        let ordinal = u32::try_from(self.records.len()).unwrap_or(u32::MAX);
+        record.header = record.header.copied_to(tenant, self.index, ordinal, is_first);
+        self.replica.evolve(&record);
         self.records.push(record);
     }
 
@@ -346,6 +366,7 @@ impl<'a> ApplyContext<'a> {
             Request::LegalHold(request) => self.hold(request),
             Request::Hook(request, _) => self.hook(request),
             Request::Timer(request, _) => self.timer(request),
+            Request::Shard(request, _) => self.shard(request),
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),

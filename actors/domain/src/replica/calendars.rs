@@ -12,6 +12,7 @@ use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::limits::{CALENDARS_MAX, CALENDARS_PER_TASK_MAX};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::schedule::calendar::Calendar;
 use crate::task::state::Task;
@@ -99,6 +100,10 @@ impl Calendars {
         };
         tasks.for_each(|task| calendars.name(task.tenant, &task.rules.calendars));
         calendars
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        self.by_name.extend(transfer.entries(&source.by_name));
     }
 }
 

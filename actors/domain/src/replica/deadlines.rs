@@ -21,6 +21,7 @@ use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
 use crate::monitor::{EXPECTED_PING_FORMAT, MonitorEvent};
 use crate::planted::{self, Bug};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::{Span, Timestamp};
 
@@ -201,6 +202,12 @@ impl Deadlines {
             }
             DeadlineEvent::Overdue { execution, .. } => self.put(key, *execution, None),
         }
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        let copied = Self::restore(transfer.entries(&source.tasks).collect());
+        self.tasks.extend(copied.tasks);
+        self.timers.extend(copied.timers);
     }
 }
 

@@ -33,10 +33,13 @@ impl Replica {
     /// As [`Replica::evolve`], for a caller that may know the slot of the record's task.
     pub(super) fn evolve_in(&mut self, slot: Option<u32>, record: &Record) {
         let header = &record.header;
-        self.logged = self.logged.max(header.at);
         if let Some(tenant) = self.tenants.get_mut(header.tenant.0 as usize) {
             tenant.head = ChainHead { sequence: header.sequence, hash: record.hash };
         }
+        if header.origin.is_some() {
+            return self.evolve_copy(record);
+        }
+        self.logged = self.logged.max(header.at);
         self.follow_deadlines(record);
         self.evolve_monitors(record);
         self.evolve_workflows(record);
@@ -69,6 +72,7 @@ impl Replica {
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
+            Event::Shard(event, _) => self.evolve_shard(record, event),
             Event::Deadline(event) => self.deadlines.evolve(header.tenant, event),
             Event::WorkerJoined { .. } | Event::WorkerDraining { .. } | Event::WorkerLost { .. } => {
                 self.evolve_worker(&record.event, header.at);
@@ -105,7 +109,7 @@ impl Replica {
         self.update_stream_head(slot, record);
     }
 
-    fn add_tenant(&mut self, number: TenantId, name: &Arc<str>) {
+    pub(super) fn add_tenant(&mut self, number: TenantId, name: &Arc<str>) {
         debug_assert_eq!(number.0 as usize, self.tenants.len());
         self.tenants.push(Tenant { name: name.clone(), head: ChainHead::default() });
         self.tenant_numbers.insert(name.clone(), number);
@@ -128,8 +132,6 @@ impl Replica {
             Event::TaskCreated { slot, task, owner, rules, definition, created_at, next, paused } => {
                 self.revisions += 1;
                 let rules = self.register_rules(tenant, rules);
-                self.chains.link(tenant, *task, rules.after.as_ref());
-                self.index_offline((tenant, *task), &rules, true);
                 let created = Task {
                     id: *task,
                     slot: *slot,
@@ -150,11 +152,7 @@ impl Replica {
                     activity: SparseBox::default(),
                     stream: Stream::default(),
                 };
-                self.listeners.add(&created);
-                self.index.insert(tenant, *task, *slot);
-                self.quotas.change(tenant, |used| used.tasks += 1);
-                self.bloom_index.put(&created);
-                self.tasks.put(*slot, created);
+                self.insert_task(created);
             }
             Event::TaskUpdated { slot, task, version, rules, definition, next } => {
                 self.revisions += 1;
@@ -192,8 +190,19 @@ impl Replica {
         }
     }
 
+    /// Stores and indexes a task whose rules are registered.
+    pub(super) fn insert_task(&mut self, task: Task) {
+        self.chains.link(task.tenant, task.id, task.rules.after.as_ref());
+        self.index_offline((task.tenant, task.id), &task.rules, true);
+        self.listeners.add(&task);
+        self.index.insert(task.tenant, task.id, task.slot);
+        self.quotas.change(task.tenant, |used| used.tasks += 1);
+        self.bloom_index.put(&task);
+        self.tasks.put(task.slot, task);
+    }
+
     /// Registers the calendars and pools that the rules use, and interns the rules.
-    fn register_rules(&mut self, tenant: TenantId, rules: &Rules) -> Arc<Rules> {
+    pub(super) fn register_rules(&mut self, tenant: TenantId, rules: &Rules) -> Arc<Rules> {
         self.calendars.name(tenant, &rules.calendars);
         self.pool_users.add(tenant, rules.pools());
         self.interned.rules(rules)

@@ -120,8 +120,20 @@ impl ApplyContext<'_> {
                     self.conclude(&open, event);
                     self.continue_after(&open);
                 }
+                None if self
+                    .replica
+                    .attempt(result.execution)
+                    .is_some_and(|it| it.grant.token == result.token) =>
+                {
+                    self.end_departed_attempt(result.execution, Some(result));
+                }
                 // It was killed when its tenant was deleted.
                 None if self.replica.is_gone(result.tenant) => {}
+                // After a handover, this cluster decides nothing more for the tenant.
+                None if self
+                    .replica
+                    .tenant_name(result.tenant)
+                    .is_some_and(|name| self.replica.check_resident(name).is_err()) => {}
                 None => {
                     let execution = result.execution;
                     let token = result.token;

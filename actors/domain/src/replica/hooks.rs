@@ -19,6 +19,7 @@ use crate::hook::{
 };
 use crate::identifier::{CommandId, TenantId};
 use crate::record::{Hash, Record};
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -110,6 +111,10 @@ impl Hooks {
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.all.retain(|(owner, _), _| *owner != tenant);
         self.by_key.retain(|_, (owner, _)| *owner != tenant);
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        transfer.entries(&source.all).for_each(|(id, stored)| self.insert(id, stored));
     }
 }
 

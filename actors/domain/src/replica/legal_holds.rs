@@ -16,6 +16,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::legal_hold::{LegalHold, LegalHoldEvent, LegalHoldRequest};
 use crate::limits::LEGAL_HOLDS_MAX;
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
@@ -56,6 +57,14 @@ impl LegalHolds {
     #[must_use]
     pub fn covers_task(&self, tenant: TenantId, task: TaskId) -> bool {
         self.of(tenant).any(|(_, placed)| placed.hold.task.is_none_or(|held| held == task))
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        self.0.extend(transfer.entries(&source.0));
+    }
+
+    pub(super) fn forget(&mut self, tenant: TenantId) {
+        self.0.retain(|(owner, _), _| *owner != tenant);
     }
 }
 

@@ -47,6 +47,7 @@ mod reencryption;
 mod restoring;
 pub mod schedule_index;
 pub mod security;
+pub mod shards;
 pub mod slots;
 pub mod snapshot;
 mod tasks;
@@ -157,6 +158,7 @@ pub struct Replica {
     quotas: Quotas,
     deletions: BTreeMap<TenantId, Deletion>,
     deadlines: Deadlines,
+    shards: shards::Shards,
     turns: u64,
     revisions: u64,
 }
@@ -214,6 +216,7 @@ impl Default for Replica {
             quotas: Quotas::default(),
             deletions: BTreeMap::new(),
             deadlines: Deadlines::default(),
+            shards: shards::Shards::default(),
             turns: 0,
             revisions: 0,
         }

@@ -17,6 +17,7 @@ use crate::limits::{NOTIFICATIONS_MAX, PROBLEMS_MAX};
 use crate::notification::{Delivery, FailureStreak, NotificationEvent, NotificationRequest, Settlement};
 use crate::planted::{self, Bug};
 use crate::record::{Record, RecordHeader};
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
@@ -121,6 +122,14 @@ impl Notifications {
     /// All notifications, with their tenants.
     pub fn all(&self) -> impl Iterator<Item = (TenantId, &Arc<str>, &StoredNotification)> {
         self.stored.iter().map(|((tenant, name), stored)| (*tenant, name, stored))
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer, cluster_head: u64) {
+        self.stored.extend(transfer.entries(&source.stored));
+        for (key, mut tracker) in transfer.entries(&source.trackers) {
+            Arc::make_mut(&mut tracker).follow_cluster_from(cluster_head);
+            self.trackers.insert(key, tracker);
+        }
     }
 }
 

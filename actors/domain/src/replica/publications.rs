@@ -23,6 +23,7 @@ use crate::limits::{
     LISTENERS_PER_COMMAND_MAX,
 };
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::sealed::Sealed;
@@ -158,6 +159,15 @@ impl Publications {
             if *count == 0 {
                 self.counts.remove(&tenant);
             }
+        }
+    }
+
+    /// Copies events, in their order and before any that this cluster will publish.
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        let mut own: Vec<_> = source.kept.iter().filter(|(_, event)| event.tenant == transfer.from).collect();
+        own.sort_by_key(|(_, event)| event.place);
+        for ((id, event), position) in own.into_iter().zip(0..) {
+            self.keep(*id, Publication { tenant: transfer.to, place: (0, position), ..(**event).clone() });
         }
     }
 }

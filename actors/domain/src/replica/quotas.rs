@@ -86,6 +86,7 @@ impl Replica {
 
 impl ApplyContext<'_> {
     pub(super) fn put_quota(&mut self, request: &QuotaRequest) -> Result<Accepted, Rejection> {
+        self.replica.check_resident(&request.tenant)?;
         let known = self.replica.tenant_number(&request.tenant);
         let tenant = self.number_of(&request.tenant, known)?;
         if self.replica.quota(tenant) != request.quota {

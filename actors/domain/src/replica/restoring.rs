@@ -42,6 +42,7 @@ impl Replica {
         }
         step.restart_monitors();
         step.lose_every_worker();
+        step.finish_arrivals();
         step.lose_attempts_of_agents();
         step.recall_restored_loans();
         step.lose_at_most_once_executions();

@@ -16,6 +16,7 @@ use crate::limits::{
     REVOKED_TOKEN_GRACE, REVOKED_TOKENS_MAX, SECRETS_MAX,
 };
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, SecurityRequest};
 use crate::task::sealed::Sealed;
@@ -167,6 +168,35 @@ impl Security {
         if let Some(stored) = self.api_keys.remove(owner) {
             self.by_id.remove(&stored.key.id);
         }
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        self.secrets.extend(transfer.entries(&source.secrets));
+        for (owner, stored) in transfer.entries(&source.api_keys) {
+            self.by_id.entry(stored.key.id).or_insert_with(|| owner.clone());
+            self.api_keys.insert(owner, stored);
+        }
+        self.revoked_tokens.extend(transfer.entries(&source.revoked_tokens));
+        self.disabled_users.extend(transfer.entries(&source.disabled_users));
+    }
+
+    /// Moves the revocations that outlived a deleted tenant to its successor, and revokes the successor's API keys
+    /// that they name.
+    pub(super) fn inherit_revocations(&mut self, transfer: Transfer) {
+        let tokens: Vec<_> = transfer.entries(&self.revoked_tokens).collect();
+        self.revoked_tokens.extend(tokens);
+        for (owner, disabled) in transfer.entries(&self.disabled_users).collect::<Vec<_>>() {
+            if let Some(name) = owner.1.strip_prefix(API_KEY_SUBJECT) {
+                self.remove_api_key(&(transfer.to, name.into()));
+            }
+            self.disabled_users.insert(owner, disabled);
+        }
+        self.forget_revocations(transfer.from);
+    }
+
+    pub(super) fn forget_revocations(&mut self, tenant: TenantId) {
+        self.revoked_tokens.retain(|(owner, _), _| *owner != tenant);
+        self.disabled_users.retain(|(owner, _), _| *owner != tenant);
     }
 }
 
@@ -358,7 +388,10 @@ impl ApplyContext<'_> {
     pub(super) fn note(&mut self, activities: &[Activity]) -> Result<Accepted, Rejection> {
         check_limit("activities", activities.len(), ACTIVITIES_PER_COMMAND_MAX)?;
         for activity in activities {
-            let known = self.replica.tenant_number(&activity.tenant);
+            let known = self
+                .replica
+                .tenant_number(&activity.tenant)
+                .filter(|_| self.replica.check_resident(&activity.tenant).is_ok());
             let tenant = known.filter(|known| !self.replica.is_gone(*known)).unwrap_or(TenantId::CLUSTER);
             let noted = SecurityEvent::Noted { activity: activity.clone(), since: Since };
             self.record(tenant, Event::Security(noted));

@@ -86,6 +86,21 @@ impl Slots {
         self.free.first().copied().unwrap_or(self.length)
     }
 
+    /// Vacant slots for any number of tasks: the lowest `ranges_max` free ranges, then all slots after the last.
+    pub(super) fn vacancies(&self, ranges_max: usize) -> Vec<std::ops::Range<u32>> {
+        let mut ranges: Vec<std::ops::Range<u32>> = Vec::new();
+        for slot in &self.free {
+            let is_full = ranges.len() == ranges_max;
+            match ranges.last_mut() {
+                Some(last) if last.end == *slot => last.end += 1,
+                _ if is_full => break,
+                _ => ranges.push(*slot..*slot + 1),
+            }
+        }
+        ranges.push(self.length..u32::MAX);
+        ranges
+    }
+
     /// How many tasks there are.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -32,6 +32,7 @@ use super::placement::{self, Queue, Workers};
 use super::publications::{Publication, Publications};
 use super::quotas::Quotas;
 use super::security::Security;
+use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
@@ -85,6 +86,7 @@ pub struct Snapshot {
     quotas: BTreeMap<TenantId, Quota>,
     deletions: BTreeMap<TenantId, Deletion>,
     deadlines: DeadlinesSnapshot,
+    shards: Shards,
     turns: u64,
     revisions: u64,
 }
@@ -140,6 +142,9 @@ struct Header {
     /// The number of parts with timers, which follow those with hooks.
     #[serde(with = "Since::<21>")]
     timers: u64,
+    /// Whether the parts about shards follow those with timers.
+    #[serde(with = "Since::<22>")]
+    has_shards: bool,
 }
 
 /// Why a snapshot cannot be restored.
@@ -192,6 +197,7 @@ impl Replica {
             node_lease: self.node_lease,
             quotas: self.quotas.set.clone(),
             deadlines: self.deadlines.to_snapshot(),
+            shards: self.shards.clone(),
             deletions: self.deletions.clone(),
             turns: self.turns,
             revisions: self.revisions,
@@ -203,7 +209,15 @@ impl Replica {
     /// # Errors
     /// [`SnapshotError`]; nothing of a damaged snapshot is used.
     pub fn restore(reader: &mut dyn Read) -> Result<Self, SnapshotError> {
-        let header: Header = read_part("snapshot header", reader)?;
+        Self::restore_after(read_part("snapshot header", reader)?, reader)
+    }
+
+    /// Restores the state of a single tenant. It contains no further states, which bounds the recursion.
+    pub(super) fn restore_extracted(reader: &mut dyn Read) -> Result<Self, SnapshotError> {
+        Self::restore_after(Header { has_shards: false, ..read_part("snapshot header", reader)? }, reader)
+    }
+
+    fn restore_after(header: Header, reader: &mut dyn Read) -> Result<Self, SnapshotError> {
         let tenants: Vec<Tenant> = read_part("snapshot tenants", reader)?;
         let (tasks, interned) = read_tasks(&header, reader)?;
         let executions = read_executions(header.executions, &tasks, reader)?;
@@ -260,6 +274,7 @@ impl Replica {
             quotas: Quotas::of(header.quotas, &tasks, &executions),
             deletions: header.deletions,
             deadlines: Deadlines::restore(header.deadlines),
+            shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
             tasks,
             executions,
             reopened,
@@ -342,6 +357,7 @@ impl Snapshot {
             monitors: self.monitors.clone(),
             quotas: self.quotas.clone(),
             deadlines: self.deadlines.clone(),
+            has_shards: !self.shards.is_empty(),
             deletions: self.deletions.clone(),
         };
         write_part(&header, writer)?;
@@ -378,7 +394,8 @@ impl Snapshot {
         }
         self.workflows.iter().try_for_each(|run| write_part(run, writer))?;
         self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))?;
-        self.timers.iter().try_for_each(|(task, pending)| write_timers(*task, pending, writer))
+        self.timers.iter().try_for_each(|(task, pending)| write_timers(*task, pending, writer))?;
+        if header.has_shards { self.shards.write_to(writer) } else { Ok(()) }
     }
 
     /// The hash of the state.
@@ -506,7 +523,7 @@ fn read_notifications(header: &Header, reader: &mut dyn Read) -> Result<Notifica
     Ok(all)
 }
 
-fn write_part<T: Serialize>(part: &T, writer: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write_part<T: Serialize>(part: &T, writer: &mut dyn Write) -> io::Result<()> {
     let bytes = codec::encode(part);
     writer.write_all(&(bytes.len() as u64).to_be_bytes())?;
     writer.write_all(&bytes)
@@ -521,7 +538,10 @@ fn read_part_if<T: DeserializeOwned + Default>(
     if is_present { read_part(what, reader) } else { Ok(T::default()) }
 }
 
-fn read_part<T: DeserializeOwned>(what: &'static str, reader: &mut dyn Read) -> Result<T, SnapshotError> {
+pub(super) fn read_part<T: DeserializeOwned>(
+    what: &'static str,
+    reader: &mut dyn Read,
+) -> Result<T, SnapshotError> {
     let mut length = [0_u8; 8];
     reader.read_exact(&mut length)?;
     let length = u64::from_be_bytes(length);

@@ -125,15 +125,21 @@ impl Replica {
         self.agents.forget(tenant);
         self.monitors.forget(tenant, None);
         self.quotas.set.remove(&tenant);
+        self.shards.forget(tenant);
     }
 }
 
 impl ApplyContext<'_> {
     pub(super) fn delete_tenant(&mut self, name: &Arc<str>) -> Result<Accepted, Rejection> {
         let since = Since;
+        let copies = self.replica.deletable_copies(name)?;
         let number = self.replica.tenant_number(name).filter(|number| !self.replica.is_gone(*number));
         let Some(tenant) = number.filter(|_| **name != *CLUSTER_TENANT) else {
-            return Err(Rejection::NoSuchTenant { tenant: name.clone(), since });
+            if copies.is_empty() {
+                return Err(Rejection::NoSuchTenant { tenant: name.clone(), since });
+            }
+            copies.into_iter().for_each(|copy| self.record_deletion(copy));
+            return Ok(Accepted::Done);
         };
         if let Some((hold, _)) = self.replica.legal_holds.of(tenant).next() {
             return Err(Rejection::TenantHeld { hold: hold.clone(), since });
@@ -145,11 +151,17 @@ impl ApplyContext<'_> {
             self.record(tenant, Event::Tenant(TenantEvent::Emptied { tasks, since }));
             return Ok(Accepted::TenantEmptied { left, since });
         }
+        copies.into_iter().chain([tenant]).for_each(|number| self.record_deletion(number));
+        Ok(Accepted::Done)
+    }
+
+    pub(super) fn record_deletion(&mut self, tenant: TenantId) {
+        let name = self.replica.tenant_name(tenant).cloned().unwrap_or_default();
+        let used = self.replica.used(tenant);
         let tasks = used.tasks;
         let executions = used.open_executions;
-        let deleted = TenantEvent::Deleted { tenant: name.clone(), tasks, executions, since };
+        let deleted = TenantEvent::Deleted { tenant: name, tasks, executions, since: Since };
         self.record(TenantId::CLUSTER, Event::Tenant(deleted.clone()));
         self.record(tenant, Event::Tenant(deleted));
-        Ok(Accepted::Done)
     }
 }

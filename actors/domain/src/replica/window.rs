@@ -21,6 +21,7 @@ use crate::event::Event;
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
 use crate::planted::{self, Bug};
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, CommandResponse, Rejection};
 use crate::timestamp::{Span, Timestamp};
 
@@ -226,6 +227,18 @@ impl Window {
         let command = self.by_time.first_key_value().map(|((at, _), ())| *at);
         let key = self.keyed.first_key_value().map(|((at, ..), ())| *at);
         command.into_iter().chain(key).min()
+    }
+
+    /// Copies idempotency keys. A command ID is only ever repeated within its cluster.
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for (key, keyed) in source.keys.iter().filter(|(key, _)| key.tenant == transfer.from) {
+            // The caller waits until its node has applied this index, and the source's means nothing here.
+            let response = CommandResponse { index: transfer.log_index, ..keyed.response.clone().into() };
+            let keyed = Keyed { digest: keyed.digest, response: response.into() };
+            self.keys.insert(Key { tenant: transfer.to, ..key.clone() }, keyed);
+        }
+        let times = source.keyed.keys().filter(|(_, tenant, _)| *tenant == transfer.from);
+        self.keyed.extend(times.map(|(at, _, key)| ((*at, transfer.to, key.clone()), ())));
     }
 }
 

@@ -237,7 +237,10 @@ impl ApplyContext<'_> {
             .take(LOSSES_PER_COMMAND_MAX)
             .collect();
         for id in held {
-            let Some(open) = self.replica.executions.get(&id).cloned() else { continue };
+            let Some(open) = self.replica.executions.get(&id).cloned() else {
+                self.end_departed_attempt(id, None);
+                continue;
+            };
             let Some(grant) = open.grant() else { continue };
             self.record(open.tenant, execution_rules::lose(&open, grant));
             self.continue_after(&open);

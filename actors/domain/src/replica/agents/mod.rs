@@ -21,6 +21,7 @@ use crate::agent::{Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, agent_id,
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::timestamp::Timestamp;
 
 /// The agents and join tokens of all tenants.
@@ -199,6 +200,26 @@ impl Replica {
             self.update_host(id);
         } else {
             self.queue.wake_host(id);
+        }
+    }
+
+    /// Copies agents, join tokens and loans. The tasks must be there already.
+    pub(super) fn transfer_agents(&mut self, source: &Self, transfer: Transfer) {
+        self.agents.tokens.extend(transfer.entries(&source.agents.tokens));
+        for (id, agent) in transfer.entries(&source.agents.all) {
+            self.agents.all.insert(id.clone(), agent);
+            self.update_host(&id);
+        }
+        for (((_, host), task), loan) in
+            source.agents.loans.iter().filter(|((id, _), _)| id.0 == transfer.from)
+        {
+            // Revisions are counted per cluster. No task has revision 0, so an outdated loan stays outdated.
+            let is_current =
+                source.task(transfer.from, *task).is_some_and(|it| source.revision(it) == loan.revision);
+            let revision =
+                self.task(transfer.to, *task).filter(|_| is_current).map_or(0, |it| self.revision(it));
+            let loan = Arc::new(Loan { revision, ..(**loan).clone() });
+            self.agents.loans.insert(((transfer.to, host.clone()), *task), loan);
         }
     }
 }

@@ -30,6 +30,7 @@ use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -146,6 +147,19 @@ impl Chains {
             _ => return None,
         };
         Some(tasks_document(ends))
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for (id, run) in source.runs.iter().filter(|(_, run)| run.tenant == transfer.from) {
+            let mut run = run.clone();
+            run.tenant = transfer.to;
+            self.backfilled
+                .extend(run.origin.and_then(|origin| origin.backfill()).map(|backfill| (backfill, *id)));
+            self.runs.insert(*id, run);
+        }
+        self.uncounted.extend(transfer.entries(&source.uncounted));
+        let due = source.due.iter().filter(|(_, step)| step.tenant == transfer.from);
+        self.due.extend(due.map(|(key, step)| (*key, DueStep { tenant: transfer.to, ..step.clone() })));
     }
 }
 

@@ -12,6 +12,7 @@ use crate::event::Event;
 use crate::identifier::{TaskId, TenantId};
 use crate::monitor::{KEY_DIGESTS_MAX, KeyDigest, MonitorEvent};
 use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 
 /// The task that a key is for, or only the tenant for a tenant's ping key.
@@ -55,6 +56,12 @@ impl PingKeys {
     pub(super) fn revoke(&mut self, tenant: TenantId, task: Option<TaskId>) {
         for digest in self.by_owner.remove(&(tenant, task)).into_iter().flat_map(|(_, digests)| digests) {
             self.by_digest.remove(&digest);
+        }
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for ((tenant, task), (generation, digests)) in transfer.entries(&source.by_owner) {
+            self.issue(tenant, task, generation, &digests);
         }
     }
 }

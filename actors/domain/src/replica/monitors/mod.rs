@@ -19,6 +19,7 @@ use crate::execution::state::{Execution, Status};
 use crate::identifier::{TaskId, TenantId};
 use crate::monitor::{self, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorTimer, PingKind};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::task::plan::Timetable;
 use crate::timestamp::{Span, Timestamp};
 
@@ -118,6 +119,14 @@ impl Monitors {
         for (tenant, task) in self.by_task.keys().copied().collect::<Vec<_>>() {
             self.change(tenant, task, |monitor| monitor.set_back(to, by));
         }
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for ((tenant, task), monitor) in transfer.entries(&source.by_task) {
+            self.put(tenant, task, monitor);
+        }
+        self.unmigrated.extend(transfer.members(&source.unmigrated));
+        self.keys.transfer(&source.keys, transfer);
     }
 }
 

@@ -26,6 +26,7 @@ mod rate_window;
 mod rates;
 mod shares;
 mod tenant_queue;
+mod transfer;
 mod waits;
 mod worker;
 

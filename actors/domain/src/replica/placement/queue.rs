@@ -79,6 +79,8 @@ pub struct QueueSnapshot {
     /// Each follows as a part of its own, because their number is unbounded.
     #[serde(skip)]
     pub(in crate::replica) key_windows: Vec<KeyWindow>,
+    #[serde(with = "Since::<22>")]
+    suspended: Vec<TenantId>,
 }
 
 impl Queue {
@@ -126,7 +128,7 @@ impl Queue {
     }
 
     /// Registers a running execution that was restored from a snapshot.
-    fn hold(&mut self, execution: &Execution) {
+    pub(super) fn hold(&mut self, execution: &Execution) {
         self.tenants.entry(execution.tenant).or_default().hold(execution);
     }
 
@@ -326,6 +328,7 @@ impl Queue {
             attended: self.attended.iter().map(|(queue, until)| (queue.clone(), *until)).collect(),
             rate_limits: self.rate_limits(),
             reported: self.reported.clone(),
+            suspended: self.tenants.keys().copied().filter(|tenant| self.is_suspended(*tenant)).collect(),
             key_window_count: key_windows.len() as u64,
             key_windows,
         };
@@ -395,6 +398,9 @@ impl Queue {
         for ((tenant, name), passed) in kept.passed {
             queue.tenants.entry(tenant).or_default().passed.insert(name, passed);
         }
+        kept.suspended
+            .into_iter()
+            .for_each(|tenant| queue.tenants.entry(tenant).or_default().is_suspended = true);
         queue.restore_rate_limits(kept.rate_limits);
         queue.restore_windows(kept.key_windows);
         let tenants: Vec<TenantId> = queue.tenants.keys().copied().collect();

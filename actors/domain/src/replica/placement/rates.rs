@@ -132,6 +132,14 @@ impl TenantQueue {
             self.rates.of_keys.remove(&(key, rate));
         }
     }
+
+    pub(super) fn change_windows(&mut self, change: impl Fn(&mut RateWindow)) {
+        let limits = self.limits.keys().cloned().map(WindowId::Limit);
+        let keys = self.rates.of_keys.keys().map(|(key, rate)| WindowId::Key(*key, *rate));
+        for id in Vec::from_iter(limits.chain(keys)) {
+            self.change_window(id, &change);
+        }
+    }
 }
 
 impl Queue {
@@ -168,13 +176,7 @@ impl Queue {
 
     pub(super) fn change_all_windows(&mut self, change: impl Fn(&mut RateWindow)) {
         for tenant in Vec::from_iter(self.tenants.keys().copied()) {
-            self.change(tenant, |tenant_queue| {
-                let limits = tenant_queue.limits.keys().cloned().map(WindowId::Limit);
-                let keys = tenant_queue.rates.of_keys.keys().map(|(key, rate)| WindowId::Key(*key, *rate));
-                for id in Vec::from_iter(limits.chain(keys)) {
-                    tenant_queue.change_window(id, &change);
-                }
-            });
+            self.change(tenant, |tenant_queue| tenant_queue.change_windows(&change));
         }
     }
 

@@ -54,6 +54,8 @@ pub(super) struct TenantQueue {
     unsettled: bool,
     /// Whether it was at its concurrency limit when it was last settled.
     was_full: bool,
+    /// Whether nothing starts, because the tenant was imported and not resumed.
+    pub(super) is_suspended: bool,
 }
 
 /// How far below the highest priority an execution is.
@@ -71,6 +73,7 @@ impl TenantQueue {
             && self.rate_limit.is_none()
             && self.rates.of_keys.is_empty()
             && self.running.is_empty()
+            && !self.is_suspended
     }
 
     /// The existing limits that apply to an execution, in order.
@@ -393,6 +396,7 @@ impl TenantQueue {
     /// Whether a lane has a runnable execution.
     pub(super) fn is_runnable(&self, lane: &LaneKey) -> bool {
         self.is_below_rate_limit()
+            && !self.is_suspended
             && !self.is_full()
             && !self.is_paused(&lane.1)
             && self.classes_of(lane).any(|(_, class)| class.is_runnable())

@@ -47,6 +47,7 @@ mod replay;
 mod restoring;
 mod search;
 mod security;
+mod shards;
 mod tenants;
 mod timers;
 mod unattended;

@@ -12,6 +12,7 @@ use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
 use crate::record::Record;
+use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
 use crate::task::state::{Phase, Task};
 use crate::timer::{OPEN_PER_TASK_MAX, PendingTimers, Timer, TimerEvent, TimerId};
@@ -79,6 +80,14 @@ impl Timers {
         let task = (execution.tenant, execution.task);
         if self.open.get_mut(&task).is_some_and(|open| open.remove(&execution.id) && open.is_empty()) {
             self.open.remove(&task);
+        }
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for (task, pending) in transfer.entries(&source.pending) {
+            self.count += pending.count();
+            self.firsts.extend(pending.first().map(|timer| (timer.id().at, task)));
+            self.pending.insert(task, pending);
         }
     }
 }

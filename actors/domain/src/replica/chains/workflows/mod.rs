@@ -24,6 +24,7 @@ use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::Record;
 use crate::replica::Replica;
+use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
 use crate::workflow::WorkflowEvent;
 
@@ -72,6 +73,13 @@ impl Workflows {
             self.due.insert(id);
         } else {
             self.due.remove(&id);
+        }
+    }
+
+    pub(in crate::replica) fn transfer(&mut self, source: &Self, transfer: Transfer) {
+        for (id, run) in source.runs.iter().filter(|(_, run)| run.tenant == transfer.from) {
+            self.runs.insert(*id, run.clone());
+            self.change(*id, |run| run.tenant = transfer.to);
         }
     }
 }

@@ -1,0 +1,204 @@
+//! Copies one tenant's state from one replica into another.
+//!
+//! A tenant travels as a replica that contains nothing else, in the format of a snapshot. Values that are counted per
+//! cluster (the tenant's number, slots, revisions and turns) are assigned again by each copy.
+//!
+//! Invariant: extracting a tenant right after installing it gives the same bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::execution::state::Execution;
+use crate::identifier::TenantId;
+use crate::record::{ChainHead, Hash};
+use crate::replica::Replica;
+use crate::replica::backfills::Backfill;
+use crate::replica::bulk::Bulk;
+use crate::shard::{Manifest, PART_BYTES};
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+
+/// The tenant's number in a replica from [`Replica::extract`].
+pub const EXTRACTED: TenantId = TenantId(1);
+/// The slot of an open execution whose task was deleted.
+const NO_SLOT: u32 = u32::MAX;
+
+/// The tenant's number in the replica that is read, and in the one that is written.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::replica) struct Transfer {
+    pub(in crate::replica) from: TenantId,
+    pub(in crate::replica) to: TenantId,
+    /// The log entry that makes the copy.
+    pub(in crate::replica) log_index: u64,
+}
+
+impl Transfer {
+    /// The tenant's entries of a map, renumbered.
+    pub(in crate::replica) fn entries<K: Clone, V: Clone>(
+        self,
+        map: &BTreeMap<(TenantId, K), V>,
+    ) -> impl Iterator<Item = ((TenantId, K), V)> {
+        let own = map.iter().filter(move |((tenant, _), _)| *tenant == self.from);
+        own.map(move |((_, key), value)| ((self.to, key.clone()), value.clone()))
+    }
+
+    /// The tenant's members of a set, renumbered.
+    pub(in crate::replica) fn members<K: Clone>(
+        self,
+        set: &BTreeSet<(TenantId, K)>,
+    ) -> impl Iterator<Item = (TenantId, K)> {
+        set.iter().filter(move |(tenant, _)| *tenant == self.from).map(move |(_, key)| (self.to, key.clone()))
+    }
+}
+
+impl Replica {
+    /// A replica with only this tenant, under the number [`EXTRACTED`].
+    #[must_use]
+    pub fn extract(&self, tenant: TenantId) -> Self {
+        let mut alone = Self {
+            logged: self.logged,
+            format: self.format,
+            corrections: self.corrections,
+            zone_data: self.zone_data.clone(),
+            ..Self::default()
+        };
+        alone.add_tenant(EXTRACTED, &self.tenant_name(tenant).cloned().unwrap_or_default());
+        alone.transfer(self, Transfer { from: tenant, to: EXTRACTED, log_index: 0 }, 0..);
+        alone
+    }
+
+    /// Encodes a replica from [`Replica::extract`], whose tenant's hash chain ended at `head`.
+    #[must_use]
+    pub fn to_parts(&self, head: ChainHead) -> (Manifest, Vec<Sealed>) {
+        let mut bytes = Vec::new();
+        let written = self.freeze().write_to(&mut bytes);
+        debug_assert!(written.is_ok(), "writing to memory cannot fail");
+        let parts: Vec<Sealed> =
+            bytes.chunks(PART_BYTES).map(|part| Sealed::in_clear(part.to_vec())).collect();
+        let manifest = Manifest {
+            head,
+            digest: Hash::of(&bytes),
+            parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
+            format: self.format,
+            logged: self.logged,
+            corrections: self.corrections,
+        };
+        (manifest, parts)
+    }
+
+    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer, slots: impl Iterator<Item = u32>) {
+        // There is no `..`, so that a new field does not compile until it is copied or listed as not needing it.
+        let Self {
+            window,
+            bulks,
+            backfills,
+            publications,
+            calendars,
+            chains,
+            workflows,
+            security,
+            notifications,
+            legal_holds,
+            hooks,
+            timers,
+            alerts,
+            monitors,
+            quotas,
+            deadlines,
+            // Copied by the functions below.
+            tasks: _,
+            executions: _,
+            reopened: _,
+            queue: _,
+            agents: _,
+            // Derived.
+            index: _,
+            bloom_index: _,
+            interned: _,
+            pool_users: _,
+            leased: _,
+            listeners: _,
+            // The cluster's own.
+            logged: _,
+            tenants: _,
+            tenant_numbers: _,
+            workers: _,
+            gone: _,
+            drained: _,
+            zone_data: _,
+            format: _,
+            corrections: _,
+            settings: _,
+            node_lease: _,
+            deletions: _,
+            shards: _,
+            turns: _,
+            revisions: _,
+        } = source;
+        let tenant = transfer.to;
+        self.transfer_tasks(source, transfer, slots);
+        self.transfer_agents(source, transfer);
+        self.transfer_executions(source, transfer);
+        for (id, bulk) in bulks.iter().filter(|(_, bulk)| bulk.tenant == transfer.from) {
+            self.bulks.insert(*id, Bulk { tenant, ..bulk.clone() });
+        }
+        for (id, backfill) in backfills.iter().filter(|(_, backfill)| backfill.tenant == transfer.from) {
+            let slot = self.index.get(tenant, backfill.task).unwrap_or(NO_SLOT);
+            self.backfills.insert(*id, Backfill { tenant, slot, ..backfill.clone() });
+        }
+        self.quotas.set.extend(quotas.set.get(&transfer.from).map(|quota| (tenant, *quota)));
+        self.window.transfer(window, transfer);
+        self.publications.transfer(publications, transfer);
+        self.calendars.transfer(calendars, transfer);
+        self.chains.transfer(chains, transfer);
+        self.workflows.transfer(workflows, transfer);
+        self.security.transfer(security, transfer);
+        let cluster_head = self.head(TenantId::CLUSTER).sequence;
+        self.notifications.transfer(notifications, transfer, cluster_head);
+        self.legal_holds.transfer(legal_holds, transfer);
+        self.hooks.transfer(hooks, transfer);
+        self.timers.transfer(timers, transfer);
+        self.alerts.transfer(alerts, transfer);
+        self.monitors.transfer(monitors, transfer);
+        self.deadlines.transfer(deadlines, transfer);
+    }
+
+    fn transfer_tasks(&mut self, source: &Self, transfer: Transfer, slots: impl Iterator<Item = u32>) {
+        for (task, slot) in source.tasks_of(transfer.from, None).zip(slots) {
+            self.revisions += 1;
+            let rules = self.register_rules(transfer.to, &task.rules);
+            self.insert_task(Task {
+                tenant: transfer.to,
+                slot,
+                revision: self.revisions,
+                rules,
+                ..task.clone()
+            });
+        }
+    }
+
+    /// An attempt keeps its holder. Incarnations are unique, so no worker of another cluster mistakes it for its own.
+    fn transfer_executions(&mut self, source: &Self, transfer: Transfer) {
+        let own = source.executions.values().filter(|open| open.tenant == transfer.from);
+        let mut executions: Vec<Execution> = own.map(|open| (**open).clone()).collect();
+        executions.sort_by_key(|open| open.turn);
+        for open in &mut executions {
+            self.turns += 1;
+            open.turn = self.turns;
+            open.tenant = transfer.to;
+            open.slot = self.index.get(transfer.to, open.task).unwrap_or(NO_SLOT);
+        }
+        self.queue.transfer(&source.queue, transfer, &executions);
+        for open in executions {
+            if let Some((_, at)) = source.reopened.get(&open.id) {
+                self.reopened.insert(open.id, (transfer.log_index, *at));
+            }
+            if open.grant().is_some_and(|grant| grant.is_leased()) {
+                self.leased.insert(open.id);
+            }
+            self.timers.opened(&open);
+            self.quotas.change(transfer.to, |used| used.open_executions += 1);
+            self.executions.insert(open.id, Arc::new(open));
+        }
+    }
+}
