@@ -99,6 +99,8 @@ mod task_run;
 mod task_selection;
 mod task_view;
 mod tenant;
+mod tenant_files;
+mod tenant_move;
 mod terminal;
 mod test_results;
 mod text_style;

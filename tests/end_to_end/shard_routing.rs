@@ -236,3 +236,28 @@ fn requests_that_race_moves_succeed_exactly_once() {
         is_done.store(true, Ordering::Relaxed);
     });
 }
+
+#[test]
+fn a_source_that_returns_with_data_from_before_the_move_stops_its_copy_and_forwards() {
+    let mut shards = Shards::start(1);
+    let names = |cluster: &Cluster| cluster.any().send("GET", TASKS, &[], None).json().to_string();
+    let create = |cluster: &Cluster, name: &str| {
+        let action = json!({ "type": "builtin", "operation": "noop" });
+        let task = json!({ "name": name, "trigger": { "type": "manual" }, "action": action });
+        cluster.any().send("POST", TASKS, &[], Some(&task.to_string())).expect(201);
+    };
+    create(&shards.east, "before-the-move");
+    let (data, saved) = (shards.east.data(1), shards.east.scratch_dir().join("saved"));
+    shards.east.terminate(1);
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &saved]).status().unwrap().success());
+    shards.launch();
+    shards.await_linked();
+    move_tenant(&shards.east.any(), "acme", WEST);
+    create(&shards.west, "after-the-move");
+
+    shards.east.terminate(1);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&saved, &data).unwrap();
+    shards.launch();
+    until("east forwards to west", || names(&shards.east).contains("after-the-move"));
+}

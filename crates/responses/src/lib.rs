@@ -26,6 +26,8 @@ pub mod reports;
 pub mod schedules;
 pub mod secrets;
 pub mod tasks;
+pub mod tenant_files;
+pub mod tenants;
 pub mod test_results;
 #[cfg(test)]
 mod tests;

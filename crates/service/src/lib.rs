@@ -28,6 +28,7 @@ mod released;
 pub mod reports;
 pub mod schedules;
 pub mod secrets;
+pub mod shards;
 mod submit;
 pub mod tasks;
 pub mod test_results;
@@ -151,6 +152,7 @@ pub struct Service {
     forecasts: Arc<schedules::forecast::Forecasts>,
     alert_memory: Arc<alerts::current::AlertMemory>,
     gateway: Arc<agents::gateway::Gateway>,
+    shards: Arc<shards::ShardState>,
 }
 
 impl fmt::Debug for Service {
@@ -174,6 +176,7 @@ impl Service {
             forecasts: Arc::default(),
             alert_memory: Arc::default(),
             gateway: Arc::default(),
+            shards: Arc::default(),
         }
     }
 

@@ -47,6 +47,7 @@ const DESCRIPTIONS: [(&str, &str); 32] = [
     ("SecretReencrypted", "A secret was encrypted with another master key."),
     ("TaskSkipped", "An occurrence was not run, for a recorded reason such as an overlap or a calendar."),
     ("HashChainRenamed", "A hash chain got its tenant's name, or the name of a copy."),
+    ("TenantRelocated", "A tenant was found on another shard. An outdated copy here was stopped."),
     ("TenantAssigned", "A new tenant was assigned to another shard."),
     ("TenantImported", "The tenant was imported from a file, and is paused."),
     ("TenantMoveAborted", "A move ended, and the tenant stays on the source."),

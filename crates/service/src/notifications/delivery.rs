@@ -40,7 +40,8 @@ impl NotificationService<'_> {
     /// Returns the tenant, name and version of every notification in the cluster.
     pub fn all_notifications(self) -> Vec<(Arc<str>, Arc<str>, u32)> {
         self.deps.machine.read(|replica| {
-            let all = replica.notifications().all();
+            let all =
+                replica.notifications().all().filter(|(tenant, ..)| !replica.queue().is_suspended(*tenant));
             all.filter_map(|(tenant, name, stored)| {
                 Some((replica.tenant_name(tenant)?.clone(), name.clone(), stored.version))
             })

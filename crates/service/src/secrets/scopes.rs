@@ -27,10 +27,20 @@ const REFUSALS_MAX: usize = 20;
 #[must_use]
 pub fn secret_guard(machine: Arc<Machine>) -> SecretGuard {
     Arc::new(move |order, name| {
-        let stored = machine.read(|replica| Some(replica.execution(order.execution)?.definition.clone()));
+        let stored = machine.read(|replica| {
+            Some(replica.for_attempts_of(&order.tenant).execution(order.execution)?.definition.clone())
+        });
         let stored = stored.ok_or("the execution has ended")?;
         let author = stored.open_definition().map_err(|error| error.to_string())?.author;
-        machine.read(|replica| check_stored(replica, &order.tenant, &order.owner, author.as_deref(), name))
+        machine.read(|replica| {
+            check_stored(
+                replica.for_attempts_of(&order.tenant),
+                &order.tenant,
+                &order.owner,
+                author.as_deref(),
+                name,
+            )
+        })
     })
 }
 

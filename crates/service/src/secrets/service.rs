@@ -80,6 +80,7 @@ pub(crate) fn place<'a>(tenant: &'a str, name: &'a str) -> [&'a str; 3] {
 pub fn secret_source(machine: Arc<Machine>, vault: Vault) -> SecretSource {
     Arc::new(move |tenant, name| {
         let value = machine.read(|replica| {
+            let replica = replica.for_attempts_of(tenant);
             let tenant = replica.tenant_number(tenant)?;
             Some(replica.security().secret(tenant, name)?.value.clone())
         });

@@ -1,7 +1,8 @@
 //! Finds the shard of a tenant, and assigns new tenants.
 //!
 //! The directory records an assignment to another shard in its log, where it is ordered with the commands that would
-//! create the tenant on the directory itself. Moves do not update it: each former shard knows the next one.
+//! create the tenant on the directory itself. Each former shard knows the next one, until a link check
+//! finds the current one.
 //!
 //! Invariant: a shard creates a tenant only after the directory has named that shard.
 
@@ -85,7 +86,7 @@ impl ShardService<'_> {
     pub async fn claim_name(self, tenant: &str) -> Result<(), ServiceError> {
         match self.resolve_tenant(tenant, IfNew::AssignTo(self.deps.name.clone())).await? {
             Location::At(shard) => Err(ServiceError::Unprepared {
-                reason: format!("the tenant `{tenant}` belongs to shard `{shard}`"),
+                reason: format!("the tenant `{tenant}` belongs to shard `{shard}`: send this request there"),
             }),
             _ => Ok(()),
         }
@@ -142,7 +143,7 @@ impl ShardService<'_> {
         };
         if chosen != *own {
             self.require_format(FORMAT, "shards").await?;
-            let step = ShardStep::Assign(Some(chosen));
+            let step = ShardStep::Assign(chosen);
             self.commit(&shard_caller(own), ShardRequest { tenant: tenant.into(), epoch: 0, step }).await?;
         }
         // A concurrent request may have been first.

@@ -37,7 +37,9 @@ pub(super) fn is_reserved(name: &str) -> bool {
 }
 
 fn elsewhere(tenant: &str, shard: &str) -> ServiceError {
-    ServiceError::Unprepared { reason: format!("tenant `{tenant}` is on shard `{shard}`") }
+    ServiceError::Unprepared {
+        reason: format!("tenant `{tenant}` is on shard `{shard}`: send this request there"),
+    }
 }
 
 /// The number of a tenant that is active in this state.

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use escapement_domain::record::Hash;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
-use escapement_domain::shard::original_of;
+use escapement_domain::shard::{ShardRequest, ShardStep, original_of};
 use escapement_security::KeyId;
 use serde::{Deserialize, Serialize};
 
 use super::directory::Presence;
+use super::link::shard_caller;
 use super::routing::RoutingRequest;
 use super::{LinkError, ShardService};
 use crate::Service;
@@ -58,6 +59,8 @@ pub(super) struct Description {
     /// shard at a time.
     master_keys_in_use: BTreeSet<KeyId>,
     tenants: Tenants,
+    /// The [former shards](Replica::former_shards) of its tenants.
+    moves: BTreeMap<Arc<str>, BTreeMap<Arc<str>, u64>>,
 }
 
 type Tenants = BTreeMap<Arc<str>, Presence>;
@@ -194,13 +197,41 @@ impl ShardService<'_> {
                 .collect(),
             master_keys: held.into_iter().collect(),
             tenants: self.deps.machine.read(tenants_of),
+            moves: self.deps.machine.read(|replica| {
+                let names = replica.residencies().keys();
+                names.filter_map(|name| Some((name.clone(), replica.former_shards(name)?.clone()))).collect()
+            }),
         })
+    }
+
+    /// Routes a peer's tenants to it directly, so that their former shards can fail or be retired.
+    async fn learn_moves(self, shard: &str, peer: &Description) -> Result<(), ServiceError> {
+        for (tenant, former) in &peer.moves {
+            let epoch = former.values().copied().max().unwrap_or(0);
+            // A tenant that was deleted there does not displace one that was restored here.
+            let is_active = matches!(peer.tenants.get(tenant), Some(Presence::Active(_)));
+            let left_in = former.get(&self.deps.name).copied().filter(|_| is_active).unwrap_or(0);
+            if is_active {
+                self.shards.routing.homes.insert(tenant.clone(), shard.into());
+            }
+            if !self.deps.machine.read(|replica| replica.is_outdated(tenant, epoch, left_in)) {
+                continue;
+            }
+            if matches!(self.presence(tenant), Presence::Active(_)) {
+                tracing::warn!(%tenant, shard, "stopping an outdated copy of a tenant that has moved");
+            }
+            let step = ShardStep::Relocate { shard: shard.into(), left_in };
+            self.commit(&shard_caller(&self.deps.name), ShardRequest { tenant: tenant.clone(), epoch, step })
+                .await?;
+        }
+        Ok(())
     }
 
     async fn compare_with(self, shard: &str) -> Result<Verdict, LinkError> {
         let own = self.description().await?;
         let peer: Description = self.query_shard(shard, RoutingRequest::Describe).await?;
         self.barrier().await?;
+        self.learn_moves(shard, &peer).await?;
         let clashes =
             self.deps.machine.read(|replica| clashes(&own.tenants, &peer.tenants, &tenants_of(replica)));
         let refusal = own.difference(&peer).or(clashes);
@@ -220,8 +251,9 @@ fn clashes(before: &Tenants, peer: &Tenants, after: &Tenants) -> Option<String> 
     let names: Vec<&str> = stayed.filter(|name| is_active(peer, name)).map(|name| &**name).collect();
     let shown = names[..names.len().min(CLASHES_SHOWN_MAX)].join(", ");
     let more = if names.len() > CLASHES_SHOWN_MAX { " and more" } else { "" };
-    (!names.is_empty())
-        .then(|| format!("tenant names clash: both shards have {shown}{more}; delete each on one shard"))
+    (!names.is_empty()).then(|| {
+        format!("tenant names clash: both shards have {shown}{more}; delete one tenant of each pair")
+    })
 }
 
 #[cfg(test)]
@@ -248,6 +280,7 @@ mod tests {
             master_keys: keys.iter().copied().map(KeyId).collect(),
             master_keys_in_use: keys.iter().copied().map(KeyId).take(1).collect(),
             tenants: Tenants::new(),
+            moves: BTreeMap::new(),
         };
         assert_eq!(with(&[1]).difference(&with(&[1, 2])), None);
         assert_eq!(with(&[2, 1]).difference(&with(&[1, 2])), None);

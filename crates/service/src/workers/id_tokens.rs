@@ -51,6 +51,7 @@ pub fn id_token_source(
 
 fn is_owner_disabled(machine: &Machine, order: &AttemptOrder) -> bool {
     machine.read(|replica| {
+        let replica = replica.for_attempts_of(&order.tenant);
         let tenant = replica.tenant_number(&order.tenant);
         tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &order.owner.as_str().into()))
     })
@@ -63,7 +64,9 @@ fn permissions_of(
     order: &AttemptOrder,
     custom: &CustomRoles,
 ) -> Option<Vec<&'static str>> {
-    let roles = machine.read(|replica| Some(key_of(replica, &order.tenant, &order.owner)?.roles.clone()))?;
+    let roles = machine.read(|replica| {
+        Some(key_of(replica.for_attempts_of(&order.tenant), &order.tenant, &order.owner)?.roles.clone())
+    })?;
     let roles: Vec<Role> = roles.iter().filter_map(|role| custom.named(role).ok()).collect();
     let has = |permission: &&Permission| roles.iter().any(|role| role.has(**permission));
     Some(Permission::ALL.iter().filter(has).map(|permission| permission.name()).collect())

@@ -992,10 +992,50 @@ class Operations:
             "label": label, "sort": sort, "limit": limit, "consistency": consistency})
 
     @Operation
+    def list_tenants(self, *, name: str | None = None, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.TenantList]:
+        """Lists the tenants of all shards, with their load."""
+        return Call("GET", "/api/tenants", query={"name": name, "limit": limit, "cursor": cursor,
+            "consistency": consistency})
+
+    @Operation
     def delete_tenant(self, name: str, *, idempotency_key: str | None = None) -> Call[None]:
         """Permanently deletes a tenant and all its data. Running attempts are killed. The nodes then remove its data
-        from their disks."""
+        from their disks. Copies that moves have left on other shards are deleted too."""
         return Call("DELETE", "/api/tenants/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key})
+
+    @Stream
+    def export_tenant(self, name: str, *, consistency: str | None = None) -> Call[bytes]:
+        """Exports a tenant: its state at one log index, and the events that led to it, without output and artifacts."""
+        return Call("GET", "/api/tenants/{name}/export", {"name": name}, query={"consistency": consistency},
+            accept="application/octet-stream")
+
+    @Operation
+    def import_tenant(self, name: str, body: m.ImportStep) -> Call[m.TenantImport]:
+        """Imports the next step of an exported tenant."""
+        return Call("POST", "/api/tenants/{name}/import", {"name": name}, body=body)
+
+    @Operation
+    def abort_tenant_move(self, name: str, *, abandon_source: bool | None = None) -> Call[None]:
+        """Aborts a move before the handover. Sent to the target, it refuses the arrival, which is possible until the
+        takeover."""
+        return Call("DELETE", "/api/tenants/{name}/move", {"name": name}, query={"abandon_source": abandon_source})
+
+    @Operation
+    def get_tenant_move(self, name: str) -> Call[m.TenantMove]:
+        """Returns the progress of a tenant's last move."""
+        return Call("GET", "/api/tenants/{name}/move", {"name": name})
+
+    @Operation
+    def move_tenant(self, name: str, body: m.MoveTarget) -> Call[m.TenantMove]:
+        """Starts moving a tenant to another shard. Nothing changes if it is on its way there, or is already there."""
+        return Call("PUT", "/api/tenants/{name}/move", {"name": name}, body=body)
+
+    @Operation
+    def resume_tenant(self, name: str, *, keep_tasks_paused: bool | None = None) -> Call[m.ResumedTenant]:
+        """Ends the pause of an imported tenant, and resumes the tasks that the import paused. It is safe to repeat."""
+        return Call("POST", "/api/tenants/{name}/resume", {"name": name},
+            query={"keep_tasks_paused": keep_tasks_paused})
 
     @Operation
     def list_workers(self, *, consistency: str | None = None) -> Call[m.ListWorker]:

@@ -147,6 +147,7 @@ HookDelivery = TypedDict("HookDelivery", {"detail": str, "event": "Published | N
 HttpAction = TypedDict("HttpAction", {"body": NotRequired[Any],
     "completion": NotRequired["Completion | FormerCompletion"], "headers": NotRequired[dict[str, str]],
     "heartbeat_timeout": NotRequired[str | None], "method": NotRequired[str], "type": Literal['http'], "url": str})
+ImportStep = TypedDict("ImportStep", {"epoch": NotRequired[int | None], "step": str})
 Incident = TypedDict("Incident", {"acknowledged_by": str | None, "acknowledged_until": str | None, "count": int,
     "escalation_step": int, "event": str, "execution_id": str | None, "kind": str, "number": int, "reason": str,
     "reported_at": str | None, "since": str, "state": str, "subject": str, "task_id": str | None})
@@ -236,6 +237,7 @@ Misfire = TypedDict("Misfire", {"grace": NotRequired[str], "policy": NotRequired
 Monitor = TypedDict("Monitor", {"expected_at": str | None, "grace": str, "id": str, "last_ping": str | None,
     "last_ping_at": str | None, "name": str, "period": str | None, "run_limit": str, "running": int, "slug": str,
     "state": str, "state_since": str})
+MoveTarget = TypedDict("MoveTarget", {"to": str})
 NewApiKey = TypedDict("NewApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
     "queues": list[str], "roles": list[str], "token": str})
@@ -311,6 +313,7 @@ ReloadedConfiguration = TypedDict("ReloadedConfiguration", {"file": str, "needs_
 Replay = TypedDict("Replay", {"after": int})
 ReportedFailure = TypedDict("ReportedFailure", {"class": "ReportedClass", "code": NotRequired[int | None]})
 ReportedLine = TypedDict("ReportedLine", {"at": NotRequired[str | None], "stream": "ReportedStream", "text": str})
+ResumedTenant = TypedDict("ResumedTenant", {"name": str, "was_paused": bool})
 Retry = TypedDict("Retry", {"initial_delay": NotRequired[str], "jitter": NotRequired[float],
     "max_attempts": NotRequired[int], "max_delay": NotRequired[str], "max_losses": NotRequired[int],
     "multiplier": NotRequired[float], "retry_on": NotRequired["RetryOn | None"]})
@@ -330,6 +333,7 @@ SecretScope = TypedDict("SecretScope", {"labels": NotRequired[dict[str, str]], "
 SecretValue = TypedDict("SecretValue", {"allow": NotRequired["SecretScope | None"], "value": NotRequired[str]})
 ServerSentEvent = TypedDict("ServerSentEvent", {"data": str, "event": NotRequired[str | None],
     "id": NotRequired[str | None]})
+Shard = TypedDict("Shard", {"name": str, "problem": str | None})
 SlackChannel = TypedDict("SlackChannel", {"type": Literal['slack'], "url": str})
 Spread = TypedDict("Spread", {"max": int, "p50": int, "p90": int, "p99": int})
 Statistics = TypedDict("Statistics", {"from": str, "step": str | None, "steps": "list[TimeStep]",
@@ -383,7 +387,16 @@ TaskPlan = TypedDict("TaskPlan", {"change": "Change", "task": "TaskDefinition", 
 TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": NotRequired[dict[str, str]],
     "names": NotRequired[list[str]], "opt_in": NotRequired[bool]})
 TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
+Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
+    "phase": "TenantPhase", "shard": str, "target": str | None})
 TenantForecast = TypedDict("TenantForecast", {"peak": "LoadPeak | None", "tenant": str, "total": int})
+TenantImport = TypedDict("TenantImport", {"complete": bool, "epoch": int, "undecryptable": "list[Undecryptable]"})
+TenantList = TypedDict("TenantList", {"items": "list[Tenant]", "next_cursor": NotRequired[str | None],
+    "shards": "list[Shard]"})
+TenantLoad = TypedDict("TenantLoad", {"fires_per_hour": int | None, "open_executions": int, "stored_bytes": int,
+    "tasks": int, "timers": int})
+TenantMove = TypedDict("TenantMove", {"attempts_on_source": int, "copied_events": int, "epoch": int, "events": int,
+    "phase": "TenantPhase", "problem": str | None, "shard": str, "source": str | None, "target": str | None})
 TestCase = TypedDict("TestCase", {"attempts": int, "duration_ms": int | None, "execution_id": str,
     "matrix": dict[str, Any] | None, "message": str | None, "name": str, "scheduled_at": str, "status": "TestStatus",
     "step": str | None})
@@ -462,4 +475,6 @@ Trigger: TypeAlias = (CronTrigger | IntervalTrigger | OnceTrigger | EventTrigger
     RruleTrigger | TimerTrigger)
 ReportedStream: TypeAlias = Literal['stdout', 'stderr']
 RunStanding: TypeAlias = Literal['running', 'succeeded', 'failed', 'cancelled', 'skipped']
+TenantPhase: TypeAlias = Literal['unmoved', 'copying', 'handed_over', 'draining', 'completed', 'aborted', 'importing',
+    'deleted', 'unknown']
 TestStatus: TypeAlias = Literal['failed', 'flaky', 'passed', 'skipped']

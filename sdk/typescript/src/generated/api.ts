@@ -2735,6 +2735,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/tenants": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the tenants of all shards, with their load.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["list_tenants"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/tenants/{name}": {
         parameters: {
             query?: never;
@@ -2747,10 +2767,105 @@ export interface paths {
         post?: never;
         /**
          * Permanently deletes a tenant and all its data. Running attempts are killed. The nodes then remove its data
-         *     from their disks.
+         *     from their disks. Copies that moves have left on other shards are deleted too.
          * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
          */
         delete: operations["delete_tenant"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/tenants/{name}/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Exports a tenant: its state at one log index, and the events that led to it, without output and artifacts.
+         * @description The response is streamed, and encrypted if the cluster has a master key. It is complete only if the stream ends
+         *     normally; `escapement tenant export` checks that and writes it to a file.
+         *
+         *     Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["export_tenant"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/tenants/{name}/import": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Imports the next step of an exported tenant.
+         * @description `escapement tenant import` verifies a file and sends its steps in order. The first step discards an unfinished
+         *     import. After the last one the tenant exists, and is paused. A step can be repeated until the next one is sent.
+         *
+         *     Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["import_tenant"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/tenants/{name}/move": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the progress of a tenant's last move.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["get_tenant_move"];
+        /**
+         * Starts moving a tenant to another shard. Nothing changes if it is on its way there, or is already there.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        put: operations["move_tenant"];
+        post?: never;
+        /**
+         * Aborts a move before the handover. Sent to the target, it refuses the arrival, which is possible until the
+         *     takeover.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        delete: operations["abort_tenant_move"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/tenants/{name}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Ends the pause of an imported tenant, and resumes the tasks that the import paused. It is safe to repeat.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        post: operations["resume_tenant"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -4576,6 +4691,16 @@ export interface components {
          * @enum {string}
          */
         ImagePull: "missing" | "always" | "never";
+        /** @description One step of an import. */
+        ImportStep: {
+            /**
+             * Format: int64
+             * @description The epoch from the response to the first step. The first step has none.
+             */
+            epoch?: number | null;
+            /** @description The decrypted content of the export's next frame, in Base64. */
+            step: string;
+        };
         /** @description An incident that is not resolved. */
         Incident: {
             /** @description Who acknowledged it, if anyone. */
@@ -6100,6 +6225,14 @@ export interface components {
             /** @description When it entered that state. */
             state_since: string;
         };
+        /** @description Where to move a tenant. */
+        MoveTarget: {
+            /**
+             * @description The name of a shard, or one of its URLs in `[shards.clusters]`.
+             * @example west
+             */
+            to: string;
+        };
         /** @description A newly created API key. */
         NewApiKey: components["schemas"]["ApiKey"] & {
             /**
@@ -6873,6 +7006,13 @@ export interface components {
          * @enum {string}
          */
         ReportedStream: "stdout" | "stderr";
+        /** @description A tenant that is not paused any more. */
+        ResumedTenant: {
+            /** @description The tenant's name. */
+            name: string;
+            /** @description Whether it was paused. If not, the request changed nothing. */
+            was_paused: boolean;
+        };
         /** @description How failed attempts are retried. */
         Retry: {
             /** @description The delay after the first failure. Default: `1s`. */
@@ -7072,6 +7212,13 @@ export interface components {
             event?: string | null;
             /** @description The value to send as `Last-Event-ID` when reconnecting. */
             id?: string | null;
+        };
+        /** @description A shard that was queried for its tenants. */
+        Shard: {
+            /** @description The name of its cluster. */
+            name: string;
+            /** @description Why its tenants are missing: `unreachable` or `refused`, and the reason. */
+            problem: string | null;
         };
         /** @description A Slack incoming webhook. */
         SlackChannel: {
@@ -7586,6 +7733,22 @@ export interface components {
             /** @description The workflow URL, which is itself a secret. */
             url: string;
         };
+        /** @description A tenant and where it lives. */
+        Tenant: {
+            /** @description The shards on which moves have left a copy of its history. */
+            copies_on: string[];
+            load: components["schemas"]["TenantLoad"] | null;
+            /** @description Its name, as in its tokens. */
+            name: string;
+            /** @description Whether it is still paused after an import. */
+            paused: boolean;
+            /** @description How far its last move is. */
+            phase: components["schemas"]["TenantPhase"];
+            /** @description The name of its cluster. */
+            shard: string;
+            /** @description The target, during a move. */
+            target: string | null;
+        };
         /** @description The forecast for one tenant. */
         TenantForecast: {
             peak: components["schemas"]["LoadPeak"] | null;
@@ -7597,6 +7760,93 @@ export interface components {
              */
             total: number;
         };
+        /** @description The state of an import after a step. */
+        TenantImport: {
+            /** @description Whether this was the last step, so that the tenant now exists. */
+            complete: boolean;
+            /**
+             * Format: int64
+             * @description Identifies this import. Send it with each following step.
+             */
+            epoch: number;
+            /** @description After the last step, the secrets, notifications and hooks that the node's master keys cannot decrypt. */
+            undecryptable: components["schemas"]["Undecryptable"][];
+        };
+        /** @description A page of the tenants of all shards. */
+        TenantList: {
+            /** @description The tenants on this page. */
+            items: components["schemas"]["Tenant"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+            /** @description All shards, the responding one first. */
+            shards: components["schemas"]["Shard"][];
+        };
+        /** @description A tenant's load on its shard. */
+        TenantLoad: {
+            /**
+             * Format: int64
+             * @description The mean rate of executions over the last 15 to 30 minutes; null if the node cannot read its history.
+             */
+            fires_per_hour: number | null;
+            /**
+             * Format: int64
+             * @description The number of unfinished executions.
+             */
+            open_executions: number;
+            /**
+             * Format: int64
+             * @description The size of the tenant's events on one node's disk, in bytes.
+             */
+            stored_bytes: number;
+            /**
+             * Format: int64
+             * @description The number of tasks.
+             */
+            tasks: number;
+            /**
+             * Format: int64
+             * @description The number of pending timers.
+             */
+            timers: number;
+        };
+        /** @description A tenant's last move. */
+        TenantMove: {
+            /**
+             * Format: int64
+             * @description The attempts that still run on the source's nodes after the handover.
+             */
+            attempts_on_source: number;
+            /**
+             * Format: int64
+             * @description The sequence number of the last event that the target is known to have.
+             */
+            copied_events: number;
+            /**
+             * Format: int64
+             * @description Grows with each move of the tenant; 0 before the first.
+             */
+            epoch: number;
+            /**
+             * Format: int64
+             * @description The sequence number of the tenant's last event.
+             */
+            events: number;
+            /** @description How far the move is. */
+            phase: components["schemas"]["TenantPhase"];
+            /** @description What the move is waiting for, or why it was aborted. */
+            problem: string | null;
+            /** @description The shard that has the tenant. It changes at the takeover. */
+            shard: string;
+            /** @description The source, during a move. */
+            source: string | null;
+            /** @description The target, during a move and in the response to a request for one. */
+            target: string | null;
+        };
+        /**
+         * @description How far a tenant's last move is.
+         * @enum {string}
+         */
+        TenantPhase: "unmoved" | "copying" | "handed_over" | "draining" | "completed" | "aborted" | "importing" | "deleted" | "unknown";
         /** @description The result of one test case in one execution. */
         TestCase: {
             /**
@@ -14657,6 +14907,45 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    list_tenants: {
+        parameters: {
+            query?: {
+                /** @description Only the tenant with this name */
+                name?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantList"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     delete_tenant: {
         parameters: {
             query?: never;
@@ -14697,7 +14986,328 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The tenant has a legal hold */
+            /** @description The tenant has a legal hold or is being moved, or copies may remain on another shard */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    export_tenant: {
+        parameters: {
+            query?: {
+                /** @description `local`: export this node's state, even without a leader */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The export */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant is on another shard, or is being handed over or imported */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    import_tenant: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in the export */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ImportStep"];
+            };
+        };
+        responses: {
+            /** @description The step was applied */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantImport"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant exists, the step is out of order, or the import was replaced or refused */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is not a step of an export */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_tenant_move: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The move */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantMove"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    move_tenant: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["MoveTarget"];
+            };
+        };
+        responses: {
+            /** @description The move, which continues in the background */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TenantMove"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Another move has not ended, or the shards are not linked */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    abort_tenant_move: {
+        parameters: {
+            query?: {
+                /** @description Instead, end a move after the takeover without its source. Attempts that still run there are lost */
+                abandon_source?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The move is aborted, or its source is abandoned */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The move's phase does not allow it */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    resume_tenant: {
+        parameters: {
+            query?: {
+                /** @description Leave the tasks paused, to resume them one by one */
+                keep_tasks_paused?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @description The tenant's name, as in its tokens */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The tenant is not paused */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ResumedTenant"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Tenant not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant is on another shard, or is being handed over or imported */
             409: {
                 headers: {
                     [name: string]: unknown;

@@ -2,5 +2,7 @@
 
 pub(crate) mod api_keys;
 pub(crate) mod revoked_tokens;
+pub(crate) mod tenant_files;
+pub(crate) mod tenant_moves;
 pub(crate) mod tenants;
 pub(crate) mod users;
