@@ -23,7 +23,7 @@ use crate::command_line::screen::note;
 use crate::command_line::system::{self, Stopwatch};
 
 /// Tasks of each tenant that call every second, evenly spread. They give a resolution of 20 ms.
-const PROBES: u64 = 50;
+const PROBES_MAX: u64 = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the clusters run undisturbed before and after each measurement.
 const STABLE_PERIOD: Duration = Duration::from_secs(2);
@@ -58,10 +58,11 @@ pub(super) async fn measure(
 ) -> Result<(), Failure> {
     report.bulk_per_second = Some(load.create_all("creating", options.tasks, memory::definition).await?);
     create_history(load, options.history).await?;
-    let on_target = start_probes(source, "target-bystander").await?;
+    let probes = options.tasks.clamp(1, PROBES_MAX);
+    let on_target = start_probes(source, "target-bystander", probes).await?;
     move_tenant(load, "target-bystander").await?;
-    let on_source = start_probes(source, "source-bystander").await?;
-    let moving = start_probes(source, TENANT).await?;
+    let on_source = start_probes(source, "source-bystander", probes).await?;
+    let moving = start_probes(source, TENANT, probes).await?;
     await_call(&moving, from_now(STABLE_PERIOD)).await?;
 
     note("moving the tenant");
@@ -72,9 +73,9 @@ pub(super) async fn measure(
     await_call(&moving, from_now(STABLE_PERIOD)).await?;
     let window = from..from.plus(Span((watch.elapsed().as_secs() + 1) * 1_000));
     sleep_until(window.end).await;
-    reconcile(&moving, &window, report).await;
-    let source_bystander_ms = reconcile(&on_source, &window, report).await;
-    let target_bystander_ms = reconcile(&on_target, &window, report).await;
+    reconcile(&moving, probes, &window, report).await;
+    let source_bystander_ms = reconcile(&on_source, probes, &window, report).await;
+    let target_bystander_ms = reconcile(&on_target, probes, &window, report).await;
     let pause_ms = longest_gap(&moving.arrivals(), &window);
 
     let failover_ms = fail_over(target, &moving, options.kills).await?;
@@ -112,17 +113,17 @@ async fn create_history(load: &Load, executions: u64) -> Result<(), Failure> {
 }
 
 /// Creates a tenant's probes, and returns the HTTP target that they call.
-async fn start_probes(nodes: &Nodes, tenant: &str) -> Result<Target, Failure> {
+async fn start_probes(nodes: &Nodes, tenant: &str, probes: u64) -> Result<Target, Failure> {
     let witness = Target::start_recording().await?;
     let probe = |number: u64| {
-        let anchor = Timestamp::MIN.plus(Span(number * 1_000 / PROBES));
+        let anchor = Timestamp::MIN.plus(Span(number * 1_000 / probes));
         json!({
             "name": format!("bench probe {number}"), "overlap": "allow",
             "trigger": { "type": "interval", "every": "1s", "anchor": anchor.to_string() },
             "action": { "type": "http", "method": "GET", "url": witness.url },
         })
     };
-    Load::new(nodes.connections_as(tenant)?)?.create_all("creating probes", PROBES, probe).await?;
+    Load::new(nodes.connections_as(tenant)?)?.create_all("creating probes", probes, probe).await?;
     Ok(witness)
 }
 
@@ -178,8 +179,8 @@ async fn await_call(witness: &Target, from: Timestamp) -> Result<(), Failure> {
 
 /// Adds the lost and doubled calls of a window of whole seconds to the report. Returns the highest lateness in
 /// milliseconds.
-async fn reconcile(witness: &Target, window: &Range<Timestamp>, report: &mut Report) -> u64 {
-    let expected = window.end.since(window.start).0 / 1_000 * PROBES;
+async fn reconcile(witness: &Target, probes: u64, window: &Range<Timestamp>, report: &mut Report) -> u64 {
+    let expected = window.end.since(window.start).0 / 1_000 * probes;
     let waited = Stopwatch::start();
     loop {
         let mut calls = witness.arrivals();

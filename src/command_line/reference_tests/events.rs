@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 32] = [
+const DESCRIPTIONS: [(&str, &str); 33] = [
     ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
     ("AgentOffline", "An agent's heartbeats stopped."),
     ("AgentOnline", "An offline agent is in contact again."),
