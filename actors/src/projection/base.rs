@@ -135,6 +135,13 @@ pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, Replica), Failure> 
     Ok((header, Replica::restore(from).map_err(|error| corrupt(&error))?))
 }
 
+/// The executions that are open in a compaction snapshot.
+pub(super) fn open_executions(stored: &StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure> {
+    let mut contents = stored.contents();
+    let header = BaseHeader::read(&mut contents).map_err(Failure::Files)?;
+    Ok(read_models(&header, &mut contents)?.executions.all().collect())
+}
+
 /// Decodes a whole compaction snapshot in order to verify it, and returns its header.
 pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
     read_base(from).map(|(header, _)| header).map_err(|failure| failure.to_io())

@@ -200,16 +200,27 @@ impl Executions {
         self.put(Entry { row, stored: None, indexed: false, is_deferred: true });
     }
 
+    /// After a crash, restores an execution that the record `sequence` or a later one created.
+    pub(super) fn defer_unless_stored(
+        &mut self,
+        row: ExecutionRow,
+        sequence: u64,
+        storage: &dyn Storage,
+    ) -> Result<(), Failure> {
+        if load(storage, (row.tenant, row.id))?.is_none() {
+            self.begin(row, sequence);
+        }
+        Ok(())
+    }
+
     /// Replays a record folded before a crash, for executions whose write was deferred. Call it for every
     /// record since [`deferred_since`](Self::deferred_since), then call [`replayed`](Self::replayed).
     pub(super) fn replay(&mut self, record: &Record, storage: &dyn Storage) -> Result<(), Failure> {
         let Some(execution) = record.event.execution() else { return Ok(()) };
         let key = (record.header.tenant, execution);
         if matches!(record.event, Event::TaskScheduled { .. }) {
-            if load(storage, key)?.is_none()
-                && let Some(row) = ExecutionRow::created_by(record)
-            {
-                self.begin(row, record.header.sequence);
+            if let Some(row) = ExecutionRow::created_by(record) {
+                self.defer_unless_stored(row, record.header.sequence, storage)?;
             }
         } else if !matches!(record.event, Event::TaskResultRefused { .. } | Event::Deadline(_))
             && let Some(entry) = self.open.get_mut(&key)

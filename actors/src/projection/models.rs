@@ -4,6 +4,7 @@
 //! checkpoints exactly, and the event log reaches at least as far.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use escapement_domain::codec::{self, Since};
 use escapement_domain::event::Event;
@@ -18,7 +19,7 @@ use super::quarters::{Quarters, QuartersFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
 use super::summaries::{Summaries, SummariesFlush};
-use crate::event_log::{EventLog, arrival_begin};
+use crate::event_log::{EventLog, StoredBase, arrival_begin};
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
@@ -193,9 +194,23 @@ impl Models {
     }
 
     /// Replays the records of executions whose write was deferred when the node stopped.
-    pub(super) fn replay_deferred(&mut self, log: &EventLog, storage: &dyn Storage) -> Result<(), Failure> {
+    pub(super) fn replay_deferred(
+        &mut self,
+        log: &EventLog,
+        storage: &dyn Storage,
+        open_in: impl Fn(&StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure>,
+    ) -> Result<(), Failure> {
         for (tenant, folded) in self.folded.clone() {
-            let Some(since) = folded.deferred_since else { continue };
+            let Some(mut since) = folded.deferred_since else { continue };
+            // Retention has pruned the first of these records, so continue from its compaction snapshot.
+            if let Some(base) = log.base().filter(|_| since <= log.begin(tenant).sequence)
+                && base.header().chain(tenant).1.sequence <= folded.sequence
+            {
+                for row in open_in(&base)?.into_iter().filter(|row| row.tenant == tenant) {
+                    self.executions.defer_unless_stored(Arc::unwrap_or_clone(row), since, storage)?;
+                }
+                since = base.header().chain(tenant).1.sequence + 1;
+            }
             for record in log.walk_from(tenant, since.max(log.begin(tenant).sequence + 1)) {
                 let record = record?;
                 if record.header.sequence > folded.sequence {

@@ -1,6 +1,6 @@
 //! Brings the read models up to the end of the event log before the pipeline takes new records.
 
-use super::super::base::Base;
+use super::super::base::{Base, open_executions};
 use super::super::executions::Flush;
 use super::super::models::Models;
 use super::{FLUSH_NOW, Runner};
@@ -51,7 +51,7 @@ impl Runner {
             *core.models.write() =
                 core.log.base().map_or(Ok(empty), |base| Ok::<_, Failure>(Base::open(&base)?.models))?;
         }
-        core.models.write().replay_deferred(&core.log, &*core.storage)?;
+        core.models.write().replay_deferred(&core.log, &*core.storage, open_executions)?;
         let mut folded = 0;
         for tenant in core.log.heads().into_keys() {
             let from = core.models.read().folded(tenant).sequence + 1;
