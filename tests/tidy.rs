@@ -220,7 +220,17 @@ fn no_code_is_marked_unfinished() {
 
 #[test]
 fn the_core_has_no_unordered_map_and_no_float() {
-    let words = ["HashMap", "HashSet", "f64", "f32", "SystemTime", "Instant::now", "std::env", "std::fs"];
+    let words = [
+        "HashMap",
+        "HashSet",
+        "f64",
+        "f32",
+        "SystemTime",
+        "Instant::now",
+        "std::env",
+        "std::fs",
+        "ring::rand",
+    ];
     let mut violations = Vec::new();
     for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("actors/domain/src")) {
         for (number, line) in text.lines().enumerate() {

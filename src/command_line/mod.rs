@@ -77,6 +77,7 @@ mod recover;
 mod report;
 mod response;
 mod restore;
+mod restore_shard;
 mod run;
 mod schedule;
 mod schema;

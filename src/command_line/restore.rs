@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use clap::Args;
 use escapement_audit::ReplayUntil;
-use escapement_audit::backup::{Backup, RestoreOptions, Restored, restore};
+use escapement_audit::backup::{Backup, RestoreOptions, RestoreTarget, Restored, restore_shard};
 use escapement_domain::identifier::NodeId;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
+use escapement_service::shards::PeerTenants;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde_json::json;
 
@@ -22,6 +23,7 @@ use super::connection::Output;
 use super::failure::Failure;
 use super::master_key::MasterKeyOptions;
 use super::progress::Progress;
+use super::restore_shard::{peer_tenants, relocations};
 use super::screen::Screen;
 use super::system::{self, RandomBits};
 use super::table::Sheet;
@@ -74,6 +76,9 @@ pub(super) struct RestoreCommand {
     /// Catch up on fires missed since the backup, according to each task's misfire policy
     #[arg(long = "make-good", visible_alias = "catch-up")]
     catch_up: bool,
+    /// Restore a shard without checking which tenants have moved to this other one, because it is down; repeatable
+    #[arg(long, value_name = "SHARD", requires = "config")]
+    skip_shard: Vec<String>,
     #[command(flatten)]
     master_key: MasterKeyOptions,
 }
@@ -96,11 +101,12 @@ impl RestoreCommand {
         if node.data.join(STORE).exists() {
             return Err(occupied(&node.data));
         }
+        let peers = peer_tenants(&config, &self.skip_shard)?;
         keep_files_private();
         let foundation = Foundation::begin(&node.data, &config.cluster, node.id.0)
             .map_err(|error| Failure::caused_by(&error).advise("use a directory that does not exist yet"))?;
         let had_keys = KEYS.map(|key| node.data.join(key).exists());
-        let restored = self.fill(backup, foundation, &config, &node).inspect_err(|_| {
+        let restored = self.fill(backup, foundation, &config, &node, &peers).inspect_err(|_| {
             // No node can start on a partial restore. The next attempt reports anything that cannot be
             // removed.
             CREATED_DIRECTORIES
@@ -150,6 +156,7 @@ impl RestoreCommand {
         foundation: Foundation,
         config: &Config,
         node: &NodeConfig,
+        peers: &PeerTenants,
     ) -> Result<Restored, Failure> {
         let keys = self.keys(config, node)?;
         let foundation = foundation.encrypted_with(DataKeys::of_log(keys.as_ref()));
@@ -167,7 +174,14 @@ impl RestoreCommand {
         let mut show = |done, all| progress.show(done, all);
         let storage = Arc::new(storage);
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
-        let restoring = restore(backup, &options, foundation, storage, files, &address, &mut show);
+        let target = RestoreTarget { foundation, storage, files, address: &address };
+        let restoring = restore_shard(
+            backup,
+            &options,
+            target,
+            |state| relocations(peers, &config.cluster, state),
+            &mut show,
+        );
         actix_web::rt::System::new().block_on(restoring).map_err(|error| Failure::caused_by(&error))
     }
 

@@ -30,8 +30,7 @@ use super::table::Sheet;
 
 /// Timeout for a request that installs or resumes all tasks of a tenant.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-const LOCATION_ADVICE: &str =
-    "see where the tenant is with `escapement tenant list`, and pass that shard as --address";
+const LOCATION_ADVICE: &str = "see `escapement tenant list`";
 
 const EXPORT_EXAMPLES: &str = "Examples:
   escapement tenant export acme acme.tenant

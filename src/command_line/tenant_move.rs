@@ -58,7 +58,10 @@ impl MoveCommand {
         let Some(to) = self.to else {
             let request = Request::delete(path).query("abandon_source", self.abandon_source.then_some(true));
             client.execute(&request).await.map_err(|failure| failure.advise_on_conflict(CONFLICT_ADVICE))?;
-            note(&format!("{} the move of tenant {tenant}", if self.abort { "aborted" } else { "ended" }));
+            note(&format!(
+                "{} of tenant {tenant}",
+                if self.abort { "aborted the move or import" } else { "ended the move" }
+            ));
             return Ok(());
         };
         let mut nodes = Nodes::of(client).await?;
@@ -95,9 +98,19 @@ fn has_ended(status: &TenantMove) -> bool {
 async fn await_end(nodes: &mut Nodes, request: &Request, epoch: u64) -> Result<ApiResponse, Failure> {
     let mut progress = Progress::new("events copied");
     let mut shown = None;
+    let mut is_copying = true;
     loop {
         let response = nodes.execute(request).await?;
         let status: TenantMove = response.parse()?;
+        // The last events are copied between two polls.
+        if is_copying
+            && [TenantPhase::HandedOver, TenantPhase::Draining, TenantPhase::Completed]
+                .into_iter()
+                .any(|it| status.phase == it)
+        {
+            is_copying = false;
+            progress.show(status.events, status.events);
+        }
         if has_ended(&status) || status.epoch > epoch {
             return Ok(response);
         }

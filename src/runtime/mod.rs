@@ -34,3 +34,4 @@ pub(crate) use keys::data_keys;
 pub use run::{DevOptions, ServerOptions, run_dev, run_server};
 pub(crate) use run::{run_dev_with_config, unused_by_dev};
 pub use run_error::RunError;
+pub(crate) use shards::shard_link;

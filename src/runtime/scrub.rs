@@ -6,11 +6,14 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web;
+use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::{Projections, ScrubCursor, ScrubStep};
+use escapement_domain::shard::Residency;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
@@ -32,6 +35,8 @@ const START_DELAY: Duration = Duration::from_secs(30);
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause after a step failed for another reason than damage.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The delay of each step while a moving tenant is paused, which needs the processor more urgently.
+const TRANSIT_DELAY: Duration = Duration::from_secs(10);
 
 /// The progress that is saved across restarts.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -48,6 +53,7 @@ pub(super) struct Scrub {
     keep_output: Duration,
     /// The data directory.
     data: PathBuf,
+    machine: Arc<Machine>,
     projections: Projections,
     group: Group,
     metrics: Metrics,
@@ -73,6 +79,7 @@ impl Scrub {
             config: config.storage.scrub,
             keep_output: config.execution.keep_output,
             data: data.to_owned(),
+            machine: node.machine.clone(),
             projections: node.projections.clone(),
             group: node.group.clone(),
             metrics,
@@ -95,11 +102,18 @@ impl Scrub {
                 let since = SystemClock.now().since(completed_at).0;
                 sleep(self.config.interval.saturating_sub(Duration::from_millis(since))).await;
             }
+            self.yield_to_moves().await;
             self.check_whole_files().await;
             self.check_in_steps(&mut progress).await;
             progress.completed_at = Some(SystemClock.now());
             self.save(&progress);
             self.publish(&progress);
+        }
+    }
+
+    async fn yield_to_moves(&self) {
+        if self.machine.read(|state| state.residencies().values().any(Residency::awaits_takeover)) {
+            sleep(TRANSIT_DELAY).await;
         }
     }
 
@@ -124,6 +138,7 @@ impl Scrub {
         let mut saved_at = SystemClock.monotonic();
         let keep_output = Span(u64::try_from(self.keep_output.as_millis()).unwrap_or(u64::MAX));
         loop {
+            self.yield_to_moves().await;
             let cursor = progress.cursor.clone().unwrap_or_default();
             let ScrubStep { bytes, next } =
                 match self.projections.scrub(cursor, SystemClock.now().minus(keep_output)).await {

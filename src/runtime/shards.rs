@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_domain::record::Hash;
 use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
+use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::Keys;
 use escapement_service::Service;
 use escapement_service::shards::ShardSettings;
@@ -22,23 +23,29 @@ pub(super) fn serve_api(
     metrics: &Metrics,
     options: ServeOptions,
 ) -> Result<ServerHandle, RunError> {
-    let link = connect(config, service, keys.clone())?;
+    let (token_keys, source) = (keys.clone(), config.keys.clone());
+    let link = shard_link(config, move || fingerprint(&token_keys, &source))?;
+    if let Some(link) = &link {
+        service.shard_service().connect(Arc::new(link.clone()));
+    }
     Ok(serve_linked(listener, service.clone(), keys.clone(), metrics.clone(), options, link)?)
 }
 
-fn connect(config: &Config, service: &Service, keys: Keys) -> Result<Option<HttpShardLink>, RunError> {
+/// The link to the other shards, if the configuration has any.
+pub(crate) fn shard_link(
+    config: &Config,
+    token_keys: impl Fn() -> Hash + Send + Sync + 'static,
+) -> Result<Option<HttpShardLink>, RunError> {
     let Some(shards) = &config.shards else { return Ok(None) };
     let key = shards.load_key().map_err(system("cannot use shards.key_file"))?;
-    let source = config.keys.clone();
     let settings = ShardSettings {
         directory: shards.directory.clone(),
         assign_to: shards.assign_to.clone(),
         urls: shards.clusters.clone(),
-        token_keys: Arc::new(move || fingerprint(&keys, &source)),
+        token_keys: Arc::new(token_keys),
     };
-    let link = HttpShardLink::new(service, &config.cluster, &key, settings, shards.ca_file.as_deref())?;
-    service.shard_service().connect(Arc::new(link.clone()));
-    Ok(Some(link))
+    let (clock, entropy) = (Arc::new(SystemClock), Arc::new(SystemEntropy));
+    Ok(Some(HttpShardLink::new(clock, entropy, &config.cluster, &key, settings, shards.ca_file.as_deref())?))
 }
 
 /// Identifies the signing key, or else the source of the public keys.

@@ -96,6 +96,7 @@ mod secrets;
 mod settings_as_code;
 mod shard_moves;
 mod shard_output;
+mod shard_restore;
 mod shard_routing;
 mod shares;
 #[cfg(feature = "oidc")]

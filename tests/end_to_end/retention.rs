@@ -53,6 +53,16 @@ impl LargeTask {
     }
 }
 
+/// Writes events of the tenant `acme` until its first ones are pruned.
+pub(crate) fn prune_events(api: &Api) {
+    let large = LargeTask::create(api);
+    until("events are pruned", || {
+        large.change(api);
+        let chains = items(&api.get("/api/audit/chains"));
+        chains.iter().any(|chain| chain["tenant"] == "acme" && chain["let_go_seq"].as_u64() > Some(0))
+    });
+}
+
 fn definition(seed: u32) -> Value {
     let action = json!({ "type": "queue", "queue": "q", "payload": { "noise": noise(seed) } });
     with(noop("large", &manual()), json!({ "action": action, "description": PLANTED }))

@@ -14,10 +14,12 @@ use crate::harness::definitions::{
     await_count, await_pid_and_token, await_status, call, cancel, event_log, execution, manual, noop,
     reporting_script, run, script, with,
 };
+use crate::harness::external_worker::queued;
 use crate::harness::program::{CliOutput, command_to, escapement, is_process_alive, run_cli};
 use crate::harness::shards::{EAST, Shards, WEST, await_phase, move_tenant, start_move};
 use crate::harness::target::{Call, Target};
 use crate::harness::wait::{eventually, instant_in, now_ms, until};
+use crate::retention::{SHORT_RETENTION, prune_events};
 
 /// Runs the CLI, and asserts its exit code and a part of its output.
 #[track_caller]
@@ -314,4 +316,44 @@ fn a_cluster_without_shards_lists_its_tenants_and_moves_none() {
     assert!(matches!(tenant["load"]["fires_per_hour"].as_u64(), Some(2..=4)), "{tenant}");
     cli(&api, "tenant list", 0, "acme");
     cli(&api, "tenant move acme --to west", 1, "add [shards]");
+}
+
+#[test]
+fn an_open_or_held_execution_whose_events_were_pruned_survives_a_crash_and_prevents_a_move() {
+    let mut shards =
+        Shards::start_with(1, Settings { variables: SHORT_RETENTION.to_vec(), ..Settings::default() }, "");
+    let east = shards.east.any();
+    let old = run(&east, &east.create_id(&queued("old", "suites")));
+    prune_events(&east);
+    shards.east.kill(1);
+    shards.launch();
+    assert_eq!(execution(&east, &old)["status"], "queued");
+    cli(&east, "tenant move acme --to west", 1, &format!("execution {old} is open"));
+    east.send("PUT", "/api/legal-holds/case", &[], Some(r#"{"reason": "a lawsuit"}"#)).expect(201);
+    cancel(&east, &old);
+    cli(&east, "tenant move acme --to west", 1, &format!("`case` covers execution {old}"));
+    east.send("DELETE", "/api/legal-holds/case", &[], None).expect(204);
+    cli(&east, "tenant move acme --to west", 0, "moved tenant acme to west");
+    cli(&shards.west.any(), "audit verify", 0, "intact");
+}
+
+#[test]
+fn a_reload_keeps_a_master_key_that_another_shard_uses_and_reports_a_new_link_key() {
+    let shards = Shards::start(1);
+    let east = shards.east.any();
+    let write = |cluster: &Cluster, name, text: &str| {
+        fs::write(cluster.scratch_dir().join(name), text).expect("written")
+    };
+    let old = fs::read_to_string(shards.east.scratch_dir().join("master.key")).expect("readable");
+    let new = "ab".repeat(32);
+    write(&shards.east, "master.key", &format!("{new}\n{old}"));
+    cli(&east, "config reload", 0, "master_key_file");
+    write(&shards.east, "master.key", &new);
+    cli(&east, "config reload", 1, "shard `west` still uses it");
+
+    write(&shards.west, "link.key", &new);
+    assert_eq!(
+        cli(&shards.west.any(), "--output json config reload", 0, "").json()["needs_restart"],
+        json!(["shards.key_file"])
+    );
 }

@@ -25,7 +25,7 @@ use crate::harness::program::{CliOutput, escapement, run_cli};
 use crate::harness::shards::Shards;
 use crate::harness::target::Target;
 use crate::harness::wait::{now_ms, until};
-use crate::retention::{LargeTask, SHORT_RETENTION};
+use crate::retention::{SHORT_RETENTION, prune_events};
 
 fn path_in(directory: &Path, name: &str) -> String {
     directory.join(name).display().to_string()
@@ -86,6 +86,7 @@ fn a_tenant_copied_between_development_nodes_is_paused_until_it_is_resumed() {
     put(&api, "/api/notifications/pager", &json!({ "events": ["TaskFailed"], "channel": channel }));
     let ended = text(&await_count(&api, &beat, "succeeded", 1)[0], "id");
     let hashes = |api: &Api| event_log(api).iter().map(|event| text(event, "hash")).collect::<Vec<_>>();
+    run_cli(&api, &["agent", "token"], None).expect(0);
     let history = hashes(&api);
     let directory = tempfile::tempdir().expect("a directory");
     let [file, key] = ["acme.tenant", "master.key"].map(|name| path_in(directory.path(), name));
@@ -113,6 +114,8 @@ fn a_tenant_copied_between_development_nodes_is_paused_until_it_is_resumed() {
     assert_eq!(hashes(&api)[..history.len()], history);
     assert_eq!(execution(&api, &ended)["status"], "succeeded");
     assert_eq!(status_of(&api, &beat), "paused");
+    assert!(run_cli(&api, &["status"], None).expect(0).err.contains("tenant resume acme"));
+    assert!(items(&api.get("/api/agent-tokens")).is_empty());
     assert_eq!(execution(&api, &once)["status"], "lost");
     assert!(lease(&api, "suites", &worker).is_empty());
     assert!(text(&execution(&api, &waiting), "waiting_for").contains("tenant resume"));
@@ -258,6 +261,7 @@ fn an_interrupted_import_is_discarded_or_replaced_by_the_next() {
         assert_eq!(send(&api, epoch, step).expect(200)["complete"], false);
     }
     assert_fails(&api, &["resume", "acme"], "has not ended");
+    assert_eq!(api.send("GET", "/api/scheduled-tasks", &[], None).expect(503)["code"], "tenant_moving");
     cluster.kill(1);
     cluster.restart(1);
     cluster.await_ready();
@@ -274,18 +278,15 @@ fn a_pruned_history_is_imported_and_exported_again() {
         ["1", "2", "3", "backup"].map(|name| path_in(directory.path(), name));
     let source = Cluster::start_with(1, Settings { variables: SHORT_RETENTION.to_vec(), ..unencrypted() });
     let api = source.any();
-    let large = LargeTask::create(&api);
-    until("events are pruned", || {
-        large.change(&api);
-        let chains = items(&api.get("/api/audit/chains"));
-        chains.iter().any(|chain| chain["tenant"] == "acme" && chain["let_go_seq"].as_u64() > Some(0))
-    });
+    run(&api, &api.create_id(&queued("old", "suites")));
+    prune_events(&api);
     tenant(&api, &["export", "acme", &first]).expect(0);
     drop(source);
 
     let staging = Cluster::start_with(1, unencrypted());
     let api = staging.any();
     tenant(&api, &["import", &first]).expect(0);
+    assert_eq!(items(&api.get("/api/tenants"))[0]["load"]["open_executions"], 0);
     run_cli(&api, &["audit", "verify"], None).expect(0);
     tenant(&api, &["export", "acme", &second]).expect(0);
     run_cli(&api, &["backup", "create", &backup], None).expect(0);
@@ -307,12 +308,15 @@ fn an_import_claims_the_name_on_all_shards() {
     let [east, west] = [shards.east.any(), shards.west.any()];
     tenant(&west, &["import", &file]).expect(0);
     assert_eq!(items(&east.get("/api/scheduled-tasks/"))[0]["name"], PLANTED);
-    assert_fails(&east, &["import", &file], "`west`");
-    assert_fails(&east, &["export", "acme", &again], "`west`");
-    assert_fails(&east, &["resume", "acme"], "`west`");
+    assert_fails(&east, &["import", &file], "already has a tenant");
+    assert_eq!(tenant(&east, &["resume", "acme"]).expect(0).json()["was_paused"], true);
 
-    east.with_token(&shards.east.mint("bob", "globex", &["admin"])).create(&noop("theirs", &manual()));
-    assert_fails(&west, &["export", "globex", &again], "`east`");
-    tenant(&east, &["export", "globex", &again]).expect(0);
-    assert_fails(&west, &["import", &again], "`east`");
+    let theirs = west.with_token(&shards.east.mint("bob", "globex", &["admin"]));
+    theirs.create(&noop("theirs", &manual()));
+    theirs.send("GET", "/api/tenants/globex/export", &[], None).expect(403);
+    assert_eq!(tenant(&west, &["export", "globex", &again]).expect(0).json()["cluster"], "east");
+    tenant(&west, &["delete", "globex", "--yes"]).expect(0);
+    tenant(&west, &["import", &again]).expect(0);
+    assert_eq!(items(&west.get("/api/tenants?name=globex"))[0]["shard"], "east");
+    assert_eq!(items(&theirs.get("/api/scheduled-tasks/"))[0]["name"], "theirs");
 }

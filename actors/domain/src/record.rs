@@ -7,8 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::codec::{self, CodecError, Since};
 use crate::event::Event;
@@ -31,7 +31,20 @@ impl Hash {
     /// Digests bytes.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Self::of_all(&[bytes])
+    }
+
+    /// Digests the concatenation of several slices.
+    pub(crate) fn of_all(slices: &[&[u8]]) -> Self {
+        let mut context = Context::new(&SHA256);
+        slices.iter().for_each(|slice| context.update(slice));
+        Self::finish(context)
+    }
+
+    pub(crate) fn finish(context: Context) -> Self {
+        let mut hash = Self::default();
+        hash.0.copy_from_slice(context.finish().as_ref());
+        hash
     }
 }
 
@@ -236,13 +249,7 @@ fn link_by(mut bytes: Vec<u8>, header: &RecordHeader, body: &[u8], previous: Has
 /// As [`link`], for a header that is encoded, and a body that need not be there.
 #[must_use]
 pub fn link_encoded(version: u8, header: &[u8], body: Hash, previous: Hash) -> Hash {
-    let digest = Sha256::new()
-        .chain_update([version])
-        .chain_update(previous.0)
-        .chain_update(header)
-        .chain_update(body.0)
-        .finalize();
-    Hash(digest.into())
+    Hash::of_all(&[&[version], &previous.0, header, &body.0])
 }
 
 /// The version in which a record with this body was written.

@@ -338,6 +338,16 @@ pub struct TestNode {
 }
 
 impl TestNode {
+    /// The clock of the node's service.
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        self.service.deps.clock.clone()
+    }
+
+    /// The node's source of randomness.
+    pub fn entropy(&self) -> Arc<dyn Entropy> {
+        self.service.deps.entropy.clone()
+    }
+
     /// Starts a node without a worker. Must be called in a `LocalSet`.
     pub fn start() -> Self {
         let machine = Arc::new(Machine::default());

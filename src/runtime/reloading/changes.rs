@@ -61,6 +61,8 @@ impl Loaded {
         let files = [
             ("email.password_file", email.and_then(|email| email.password_file.as_ref())),
             ("execution.ca_file", route.ca_file.as_ref()),
+            ("shards.key_file", config.shards.as_ref().map(|shards| &shards.key_file)),
+            ("shards.ca_file", config.shards.as_ref().and_then(|shards| shards.ca_file.as_ref())),
             (
                 "oidc.client_secret_file",
                 config.oidc.as_ref().and_then(|oidc| oidc.client_secret_file.as_ref()),

@@ -123,6 +123,11 @@ impl Components {
                      reload, and run `escapement cluster rotate-key`"
                 ));
             }
+            if let Some(shard) = self.service.shard_service().shard_using(*removed) {
+                return Err(format!(
+                    "master key {removed} was removed but shard `{shard}` still uses it. Finish the rotation there first"
+                ));
+            }
         }
         if let Some(first) = current.first().filter(|first| !found.contains(first)) {
             return Err(format!(

@@ -219,7 +219,7 @@ impl LoanFact {
 /// Why the occurrences of a task with `offline` cannot be lent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoanObstacle {
-    /// The task is paused or finished.
+    /// The task is paused or finished, or its tenant is paused.
     #[error("the task is not active")]
     NotActive,
     /// No agent matches.

@@ -3,9 +3,8 @@
 //! Exponential back-off with a cap. The jitter is a hash of execution and attempt, so every replica computes
 //! the same delay.
 
-use sha2::{Digest, Sha256};
-
 use crate::identifier::ExecutionId;
+use crate::record::Hash;
 use crate::task::definition::Retry;
 use crate::timestamp::Span;
 
@@ -35,8 +34,7 @@ pub fn backoff(retry: &Retry, execution: ExecutionId, failure: u32) -> Span {
 }
 
 fn draw(execution: ExecutionId, failure: u32) -> u128 {
-    let digest =
-        Sha256::new().chain_update(execution.0.to_be_bytes()).chain_update(failure.to_be_bytes()).finalize();
+    let digest = Hash::of_all(&[&execution.0.to_be_bytes(), &failure.to_be_bytes()]).0;
     let mut first = [0_u8; 8];
     first.copy_from_slice(&digest[..8]);
     u128::from(u64::from_be_bytes(first))

@@ -400,7 +400,7 @@ impl<'a> ApplyContext<'a> {
         Accepted::Done
     }
 
-    fn adopt_format(&mut self, version: u8) -> Accepted {
+    pub(super) fn adopt_format(&mut self, version: u8) -> Accepted {
         if version > self.replica.format {
             self.record(TenantId::CLUSTER, Event::FormatAdopted(version, Since));
         }

@@ -95,7 +95,7 @@ impl Replica {
 
     /// Rewinds every instant after `to`, with the deadline derived from it, so that each wait keeps its
     /// duration. Deadlines derived from earlier instants are unchanged.
-    fn rewind_instants(&mut self, to: Timestamp, by: Span) {
+    pub(super) fn rewind_instants(&mut self, to: Timestamp, by: Span) {
         let back = |at: Timestamp| if at > to { at.minus(by) } else { at };
         for open in self.executions.values_mut() {
             let open = Arc::make_mut(open);

@@ -192,20 +192,28 @@ impl Replica {
 
     /// Stores and indexes a task whose rules are registered.
     pub(super) fn insert_task(&mut self, task: Task) {
+        self.bloom_index.put(&task);
+        self.insert_unsearchable_task(task);
+    }
+
+    pub(super) fn insert_unsearchable_task(&mut self, task: Task) {
         self.chains.link(task.tenant, task.id, task.rules.after.as_ref());
         self.index_offline((task.tenant, task.id), &task.rules, true);
         self.listeners.add(&task);
         self.index.insert(task.tenant, task.id, task.slot);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
-        self.bloom_index.put(&task);
         self.tasks.put(task.slot, task);
     }
 
     /// Registers the calendars and pools that the rules use, and interns the rules.
     pub(super) fn register_rules(&mut self, tenant: TenantId, rules: &Rules) -> Arc<Rules> {
+        self.register_interned_rules(tenant, rules);
+        self.interned.rules(rules)
+    }
+
+    pub(super) fn register_interned_rules(&mut self, tenant: TenantId, rules: &Rules) {
         self.calendars.name(tenant, &rules.calendars);
         self.pool_users.add(tenant, rules.pools());
-        self.interned.rules(rules)
     }
 
     /// Unregisters the calendars and pools that the rules use.

@@ -21,6 +21,7 @@ use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use crate::record::Record;
+use crate::shard::{self, ShardRequest, ShardStep};
 use crate::task::decide as task_rules;
 use crate::task::definition::{Delivery, MisfirePolicy};
 use crate::task::plan::{self, Delay, Timetable, TimetableError};
@@ -32,6 +33,21 @@ use crate::timestamp::{Span, Stamp, Timestamp};
 const ACTIVITIES_SINCE: u8 = 13;
 
 impl Replica {
+    /// Applies the [`ShardStep::Relocate`] steps of tenants that have moved since the backup, as the entry at `index`,
+    /// and returns the records.
+    pub fn relocate_tenants(&mut self, index: u64, stamp: Stamp, requests: &[ShardRequest]) -> Vec<Record> {
+        let mut records = Vec::new();
+        let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
+        for request in requests {
+            if let ShardStep::Relocate { shard, left_in } = &request.step {
+                // The backup may be older than the upgrade that made the move possible.
+                step.adopt_format(shard::FORMAT);
+                step.relocate(request, shard, *left_in);
+            }
+        }
+        records
+    }
+
     /// Revokes open work as the entry at `index`, and returns the records. With `skip_catch_up`, the rest of
     /// backfills and of undispatched events are dropped too.
     pub fn revoke_open_work(&mut self, index: u64, stamp: Stamp, skip_catch_up: bool) -> Vec<Record> {

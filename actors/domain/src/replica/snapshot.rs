@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use super::agents::Agents;
 use super::alerts::Alerts;
@@ -209,7 +209,9 @@ impl Replica {
     /// # Errors
     /// [`SnapshotError`]; nothing of a damaged snapshot is used.
     pub fn restore(reader: &mut dyn Read) -> Result<Self, SnapshotError> {
-        Self::restore_after(read_part("snapshot header", reader)?, reader)
+        let mut state = Self::restore_after(read_part("snapshot header", reader)?, reader)?;
+        state.bloom_index = BloomIndex::of(&state.tasks);
+        Ok(state)
     }
 
     /// Restores the state of a single tenant. It contains no further states, which bounds the recursion.
@@ -258,7 +260,7 @@ impl Replica {
             publications,
             zone_data,
             index: Index::of(&tasks),
-            bloom_index: BloomIndex::of(&tasks),
+            bloom_index: BloomIndex::default(),
             format: header.format.max(codec::OLDEST),
             corrections: header.corrections,
             security,
@@ -401,7 +403,7 @@ impl Snapshot {
     /// The hash of the state.
     #[must_use]
     pub fn state_hash(&self) -> Hash {
-        struct Digesting(Sha256);
+        struct Digesting(Context);
         impl Write for Digesting {
             fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
                 self.0.update(bytes);
@@ -411,10 +413,10 @@ impl Snapshot {
                 Ok(())
             }
         }
-        let mut digesting = Digesting(Sha256::new());
+        let mut digesting = Digesting(Context::new(&SHA256));
         let written = self.write_to(&mut digesting);
         debug_assert!(written.is_ok(), "digesting cannot fail");
-        Hash(digesting.0.finalize().into())
+        Hash::finish(digesting.0)
     }
 }
 

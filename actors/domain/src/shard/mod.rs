@@ -9,12 +9,15 @@
 //! of other epochs are rejected. Repeating a step changes nothing.
 
 mod event;
+mod parts;
 mod request;
 mod residency;
 
 use std::sync::Arc;
 
 pub use self::event::{ShardEvent, ShardFact};
+pub(crate) use self::parts::compress_state;
+pub use self::parts::decompress_part;
 pub use self::request::{CopiedRecord, Manifest, RelayedEnd, ShardRejection, ShardRequest, ShardStep};
 pub use self::residency::{
     Arrival, ArrivalStatus, DepartedAttempt, Departure, Location, MoveFailure, Place, Residency,

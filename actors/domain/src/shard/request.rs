@@ -151,7 +151,7 @@ impl CopiedRecord {
 pub struct Manifest {
     /// The end of the hash chain that led to the state.
     pub head: ChainHead,
-    /// The digest of all parts.
+    /// The digest of all parts, decompressed.
     pub digest: Hash,
     /// The number of parts.
     pub parts: u32,

@@ -20,6 +20,18 @@ pub struct Residency {
     pub failure: Option<MoveFailure>,
 }
 
+impl Residency {
+    /// Whether this cluster knows of the handover, but not of the takeover.
+    #[must_use]
+    pub fn awaits_takeover(&self) -> bool {
+        match &self.place {
+            Place::HandedOver(departure) => !departure.is_confirmed,
+            Place::Arriving(arrival) => arrival.handover.is_some(),
+            _ => false,
+        }
+    }
+}
+
 /// The state of a tenant on one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {

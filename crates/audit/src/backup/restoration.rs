@@ -20,7 +20,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
-use escapement_domain::shard::original_of;
+use escapement_domain::shard::{ShardRequest, original_of};
 use escapement_domain::task::plan::TimetableError;
 use escapement_domain::timestamp::{Stamp, Timestamp};
 use escapement_raft::{Address, Foundation};
@@ -90,6 +90,18 @@ pub struct Restored {
     pub open: usize,
 }
 
+/// The new data directory.
+pub struct RestoreTarget<'a> {
+    /// Its Raft log.
+    pub foundation: Foundation,
+    /// Its read models.
+    pub storage: Arc<dyn Storage>,
+    /// Its events.
+    pub files: Arc<dyn Files>,
+    /// The address of its node.
+    pub address: &'a Address,
+}
+
 /// Creates a directory from a backup: the read models in `storage`, the events in `files`, and a single-node
 /// group at `address`. `progress` is called periodically with the events copied and the total.
 ///
@@ -106,14 +118,38 @@ pub async fn restore(
     address: &Address,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, RestoreError> {
+    let target = RestoreTarget { foundation, storage, files, address };
+    restore_shard(backup, options, target, |_| Vec::new(), progress).await
+}
+
+/// As [`restore`], without the tenants that have moved away since. `relocations` returns the steps that record this
+/// in the restored state.
+///
+/// # Errors
+/// [`RestoreError`].
+pub async fn restore_shard(
+    backup: Backup,
+    options: &RestoreOptions,
+    target: RestoreTarget<'_>,
+    relocations: impl FnOnce(&Replica) -> Vec<ShardRequest>,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Restored, RestoreError> {
+    let RestoreTarget { foundation, storage, files, address } = target;
     let (log_index, state) = backup.state_at(options)?;
     let at = state.logged();
-    let tasks = state.tasks().len();
     let machine = Arc::new(Machine::default());
     machine.replace(log_index, state);
     backup.put_base(files.clone())?;
     let read_models = Projections::start(machine.clone(), storage, files)?;
     fill(&read_models, backup, &machine, progress).await?;
+    let relocations = machine.read(relocations);
+    if !relocations.is_empty() {
+        let stamp = Stamp::from(options.now);
+        machine.settle(|state, index| {
+            Ok::<_, TimetableError>(state.relocate_tenants(index, stamp, &relocations))
+        })?;
+    }
+    let tasks = machine.read(|state| state.tasks().len());
     let mut restored = Restored { log_index, at, tasks, ..Restored::default() };
     settle(&machine, &read_models, options, &mut restored).await?;
     read_models.synced(machine.applied()).await?;

@@ -11,7 +11,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::shards::EXTRACTED;
-use escapement_domain::shard::{Place, ShardFact, original_of};
+use escapement_domain::shard::{Place, ShardFact, decompress_part, original_of};
 
 use crate::archive::{Archive, AuditError};
 
@@ -87,9 +87,7 @@ impl Seed {
             let record = record?;
             match record.event.shard_fact() {
                 _ if record.header.origin.is_some() => {}
-                Some(ShardFact::StateReceived(part)) => {
-                    bytes.extend_from_slice(part.open().unwrap_or_default())
-                }
+                Some(ShardFact::StateReceived(part)) => bytes.extend_from_slice(&decompress_part(part)),
                 Some(ShardFact::TakenOver { .. }) => {
                     let state = Replica::restore(&mut bytes.as_slice());
                     let state = state.map_err(|error| Failure::Files(io::Error::other(error.to_string())))?;

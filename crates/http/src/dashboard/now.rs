@@ -123,6 +123,9 @@ pub(super) async fn show(mut visitor: Visitor) -> Page {
     let page = Now {
         frame: Frame::new("Overview", "Overview", &visitor),
         headline: match is_new {
+            _ if service.shard_service().is_paused(&caller.principal.tenant) => {
+                "This tenant is paused after an import".into()
+            }
             true => "Nothing is scheduled yet".into(),
             false => headline(failing.len(), survey.omits_failing, alerts.len(), quiet_period),
         },

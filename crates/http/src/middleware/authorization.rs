@@ -168,6 +168,9 @@ async fn authorize(
     request: &HttpRequest,
     shared: &Shared,
 ) -> Result<(), Problem> {
+    if let (Access::Token(..) | Access::Session(_), Some(principal)) = (route.entry.access, &principal) {
+        routing::refuse_if_importing(&principal.tenant, request, shared)?;
+    }
     match (route.entry.access, principal) {
         (Access::Public | Access::PublicPage | Access::OptionalSession | Access::AgentKey, _)
         | (Access::TokenOrLeaseToken(..), None) => Ok(()),

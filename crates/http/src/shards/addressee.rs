@@ -9,6 +9,7 @@ use actix_web::HttpRequest;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::web::Query;
 use escapement_domain::record::Hash;
+use escapement_domain::shard::Location;
 use escapement_formats::json;
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use escapement_security::{ApiKeyText, Permission, bearer};
@@ -28,6 +29,10 @@ use crate::router::route_label;
 
 /// The routes that concern the shard that receives them, by the start of their pattern.
 const CLUSTER_ROUTES: [&str; 5] = ["/api/cluster", "/api/tenants", "/api/audit/base", "/cluster", "/metrics"];
+/// The routes that are served where the tenant in their path is, even while it is being imported.
+const TENANT_FILE_ROUTES: [&str; 3] =
+    ["/api/tenants/{name}/export", IMPORT_PATH, "/api/tenants/{name}/resume"];
+const IMPORT_PATH: &str = "/api/tenants/{name}/import";
 const JOIN_PATH: &str = "/api/agent/join";
 const SIGN_IN_PATH: &str = "/sign-in";
 
@@ -42,6 +47,10 @@ type Found = Result<Option<Addressee>, ServiceError>;
 
 fn named(tenant: &str, may_create: bool) -> Option<Addressee> {
     (!is_reserved_tenant(tenant)).then(|| Addressee { tenant: tenant.into(), may_create })
+}
+
+pub(super) fn is_cluster_route(request: &HttpRequest) -> bool {
+    CLUSTER_ROUTES.iter().any(|start| route_label(request).starts_with(start))
 }
 
 pub(super) fn is_ping(request: &HttpRequest) -> bool {
@@ -59,13 +68,13 @@ pub(super) fn has_credential_in_body(access: Access, request: &HttpRequest) -> b
 
 /// Returns `None` for a request that this shard serves in any case.
 pub(super) async fn find(access: Access, request: &HttpRequest, body: &[u8], shared: &Shared) -> Found {
-    if CLUSTER_ROUTES.iter().any(|start| route_label(request).starts_with(start)) {
+    if is_cluster_route(request) {
         return Ok(None);
     }
     let token = match access {
         Access::Public | Access::PublicPage => return of_public_route(request, body, shared).await,
         Access::OptionalSession | Access::Session(_) => dashboard::token_in(request.headers()),
-        _ => bearer(request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok())).ok(),
+        _ => bearer_token(request),
     };
     match (access, token) {
         (Access::AgentKey, Some(token)) => {
@@ -81,11 +90,7 @@ pub(super) async fn find(access: Access, request: &HttpRequest, body: &[u8], sha
         }
         (_, Some(token)) => {
             if let Some((permission, addressee)) = beyond_own_tenant(request)
-                && shared
-                    .admission
-                    .verify_on_shards(token)
-                    .await?
-                    .is_ok_and(|(it, _)| it.may(permission).is_ok())
+                && holder_may(token, permission, shared).await?
             {
                 return Ok(addressee);
             }
@@ -95,8 +100,40 @@ pub(super) async fn find(access: Access, request: &HttpRequest, body: &[u8], sha
     }
 }
 
+/// The other shard that serves an administrator's export, import or resume.
+pub(super) async fn shard_of_tenant_file(
+    request: &HttpRequest,
+    is_forwarded: bool,
+    shared: &Shared,
+) -> Result<Option<Arc<str>>, ServiceError> {
+    let route = route_label(request);
+    let Some(token) = bearer_token(request).filter(|_| TENANT_FILE_ROUTES.contains(&route)) else {
+        return Ok(None);
+    };
+    let (shards, tenant) = (shared.service.shard_service(), text_in(request, "name"));
+    if is_reserved_tenant(&tenant) || !holder_may(token, Permission::ManageCluster, shared).await? {
+        return Ok(None);
+    }
+    let Location::At(shard) = shards.route(&tenant, false, is_forwarded).await? else { return Ok(None) };
+    // The shards point at each other until a lost tenant is imported.
+    let is_lost = is_forwarded && route == IMPORT_PATH && shards.lost_arrival(&tenant).await.is_some();
+    Ok((!is_lost).then_some(shard))
+}
+
+fn bearer_token(request: &HttpRequest) -> Option<&str> {
+    bearer(request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok())).ok()
+}
+
+async fn holder_may(token: &str, permission: Permission, shared: &Shared) -> Result<bool, ServiceError> {
+    Ok(shared
+        .admission
+        .verify_on_shards(token)
+        .await?
+        .is_ok_and(|(holder, _)| holder.may(permission).is_ok()))
+}
+
 /// For a route that can concern another tenant or the whole shard: the permission for that, and the addressee then.
-fn beyond_own_tenant(request: &HttpRequest) -> Option<(Permission, Option<Addressee>)> {
+pub(super) fn beyond_own_tenant(request: &HttpRequest) -> Option<(Permission, Option<Addressee>)> {
     let parameter = |name| form_field(request.query_string(), name);
     match route_label(request) {
         "/api/quotas" => Some((Permission::ManageCluster, None)),

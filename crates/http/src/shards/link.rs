@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use actix_web::web::{Bytes, Data, Payload};
 use actix_web::{FromRequest as _, HttpRequest, HttpResponse};
+use escapement_actors::ports::{Clock, Entropy};
 use escapement_domain::codec;
 use escapement_domain::record::Hash;
 use escapement_security::{certificates, code_of, is_code_of};
-use escapement_service::Service;
 use escapement_service::shards::{LINK_MESSAGE_BYTES_MAX, LinkError, ShardLink, ShardSettings};
 use escapement_telemetry::keepalive::with_keepalive;
 use futures::StreamExt as _;
@@ -50,7 +50,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The connection to the other shards. Cloning is cheap.
 #[derive(Clone)]
 pub struct HttpShardLink {
-    service: Arc<Service>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
     name: Arc<str>,
     key: [u8; 32],
     settings: Arc<ShardSettings>,
@@ -65,7 +66,8 @@ impl HttpShardLink {
     /// # Errors
     /// [`ServeError`] if the certificates are unusable.
     pub fn new(
-        service: &Service,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
         name: &str,
         key: &[u8],
         settings: ShardSettings,
@@ -87,15 +89,16 @@ impl HttpShardLink {
             client = client.tls_certs_only(trusted?);
         }
         // A random start spreads this shard's nodes over the peer's.
-        let start = || AtomicUsize::new(service.entropy().bits().to_le_bytes()[0].into());
+        let start = || AtomicUsize::new(entropy.bits().to_le_bytes()[0].into());
         let peers = settings.urls.keys().filter(|shard| ***shard != *name);
         Ok(Self {
-            service: Arc::new(service.clone()),
             name: name.into(),
             key: Hash::of(key).0,
             preferred: Arc::new(peers.map(|shard| (shard.clone(), start())).collect()),
             settings: Arc::new(settings),
             client: client.build()?,
+            clock,
+            entropy,
         })
     }
 
@@ -116,7 +119,7 @@ impl HttpShardLink {
 
     /// Returns `SENDER TIME CLAIM CODE`. The code also covers the receiver and a context that both sides know.
     pub(super) fn sign(&self, receiver: &str, context: &str, claim: &str) -> String {
-        let signed = format!("{} {} {claim}", self.name, self.service.now().0);
+        let signed = format!("{} {} {claim}", self.name, self.clock.now().0);
         let code = code_of(&self.key, format!("{receiver}\n{context}\n{signed}").as_bytes());
         format!("{signed} {}", code.unwrap_or_default())
     }
@@ -128,12 +131,12 @@ impl HttpShardLink {
         let (time, claim) = rest.split_once(' ')?;
         let is_valid = is_code_of(&self.key, format!("{}\n{context}\n{signed}", self.name).as_bytes(), code)
             && self.preferred.contains_key(sender)
-            && self.service.now().0.abs_diff(time.parse().ok()?) <= CLOCK_SKEW_MAX_MS;
+            && self.clock.now().0.abs_diff(time.parse().ok()?) <= CLOCK_SKEW_MAX_MS;
         is_valid.then_some((sender, claim))
     }
 
     async fn call_any(&self, shard: &str, body: Bytes) -> Result<Vec<u8>, String> {
-        let claim = format!("{:x} {}", self.service.entropy().bits(), Hash::of(&body));
+        let claim = format!("{:x} {}", self.entropy.bits(), Hash::of(&body));
         let mut urls = self.urls(shard).into_iter();
         let mut calls = FuturesUnordered::new();
         let mut outcome = Err("it is not in [shards.clusters]".to_owned());
@@ -248,7 +251,8 @@ mod tests {
                 urls,
                 token_keys: Arc::new(Hash::default),
             };
-            HttpShardLink::new(&node.service, name, key.as_bytes(), settings, None).expect("a link")
+            HttpShardLink::new(node.clock(), node.entropy(), name, key.as_bytes(), settings, None)
+                .expect("a link")
         };
         let west = link("west", "key");
         let signature = link("east", "key").sign("west", "context", "a claim");

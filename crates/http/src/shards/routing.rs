@@ -37,8 +37,8 @@ use crate::problem::Problem;
 use crate::request::{BODY_TIMEOUT, IDEMPOTENCY_KEY};
 use crate::router::{BODY_BYTES_MAX, Route, matched, route_label};
 
-/// How long a request waits for a tenant in transit.
-const HOLD_MAX: Duration = Duration::from_secs(10);
+/// How long a request waits for a tenant in transit. The response must come before the CLI's timeout.
+const HOLD_MAX: Duration = Duration::from_secs(8);
 /// How often one node routes a request. One move takes up to four rounds.
 const ROUNDS_MAX: usize = 16;
 /// How often a handler with a command in flight is checked for whether it can be interrupted.
@@ -63,6 +63,18 @@ pub(crate) async fn serve(
         Ok(response) => response,
         Err(problem) => ServiceResponse::from_err(refusal(route.entry.access, problem), routed.request),
     }
+}
+
+/// Refuses a request for a tenant that is being imported, which would look empty. This applies without shards too.
+pub(crate) fn refuse_if_importing(
+    tenant: &str,
+    request: &HttpRequest,
+    shared: &Shared,
+) -> Result<(), Problem> {
+    let is_refused = shared.service.shard_service().is_importing(tenant)
+        && !addressee::is_cluster_route(request)
+        && addressee::beyond_own_tenant(request).is_none();
+    if is_refused { Err(Problem::tenant_moving()) } else { Ok(()) }
 }
 
 fn is_success(response: &ServiceResponse) -> bool {
@@ -100,7 +112,10 @@ impl Routed<'_> {
             Bytes::new()
         };
         let Some(addressee) = addressee::find(access, &request, &body, shared).await? else {
-            return Ok(handler(self.local()).await);
+            return match addressee::shard_of_tenant_file(&request, journey.hops > 0, shared).await? {
+                Some(shard) => self.forward(&shard, &journey).await,
+                None => Ok(handler(self.local()).await),
+            };
         };
         // An agent's key is not verified yet, and its heartbeat is never repeated.
         if access != Access::AgentKey {
@@ -112,11 +127,7 @@ impl Routed<'_> {
             let location = shards.route(tenant, addressee.may_create, journey.hops > 0).await?;
             journey.waited = waited_before + service.clock().monotonic().saturating_sub(began);
             match (location, shards.stay(tenant)) {
-                (Location::At(shard), _) => {
-                    let body = self.body().await?;
-                    let outgoing = Outgoing { shared, link, request: &request, journey: &journey, body };
-                    return Ok(ServiceResponse::new(request.clone(), outgoing.send(&shard).await?));
-                }
+                (Location::At(shard), _) => return self.forward(&shard, &journey).await,
                 (Location::Here | Location::Unknown, Some(stay)) => {
                     let visit = Visit { tenant: tenant.clone(), stay };
                     if let Some(response) = self.serve_here(visit, &mut journey, &handler).await? {
@@ -124,12 +135,20 @@ impl Routed<'_> {
                     }
                     request.extensions_mut().remove::<Principal>();
                 }
+                _ if shards.is_importing(tenant) => break,
                 _ => timeout(HOLD_MAX, shards.await_transit(tenant))
                     .await
                     .map_err(|_| Problem::tenant_moving())?,
             }
         }
         Err(Problem::tenant_moving())
+    }
+
+    async fn forward(&mut self, shard: &str, journey: &Journey) -> Result<ServiceResponse, Problem> {
+        let body = self.body().await?;
+        let outgoing =
+            Outgoing { shared: self.shared, link: self.link, request: &self.request, journey, body };
+        Ok(ServiceResponse::new(self.request.clone(), outgoing.send(shard).await?))
     }
 
     /// Returns `None` if the request has to be repeated.

@@ -157,6 +157,12 @@ impl SecretService<'_> {
         let (mut status, keys) =
             futures::join!(self.cluster_service().group_status(), self.master_key_status(STATUS_TIMEOUT));
         status.own_warnings.extend(keys.warnings());
+        let tenant = &caller.principal.tenant;
+        if self.shard_service().is_paused(tenant) {
+            status.own_warnings.push(format!(
+                "tenant {tenant} was imported, and is paused until `escapement tenant resume {tenant}`"
+            ));
+        }
         Ok((status, keys))
     }
 }

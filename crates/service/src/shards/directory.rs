@@ -54,7 +54,7 @@ impl Presence {
         }
     }
 
-    fn holds_tenant(&self) -> bool {
+    pub(super) fn holds_tenant(&self) -> bool {
         matches!(self, Self::Active(_) | Self::InTransit)
     }
 }

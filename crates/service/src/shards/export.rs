@@ -37,9 +37,7 @@ pub(super) fn is_reserved(name: &str) -> bool {
 }
 
 fn elsewhere(tenant: &str, shard: &str) -> ServiceError {
-    ServiceError::Unprepared {
-        reason: format!("tenant `{tenant}` is on shard `{shard}`: send this request there"),
-    }
+    ServiceError::Unprepared { reason: format!("tenant `{tenant}` is on shard `{shard}`") }
 }
 
 /// The number of a tenant that is active in this state.
@@ -47,7 +45,9 @@ pub(super) fn active_number(replica: &Replica, tenant: &str) -> Result<TenantId,
     match replica.location(tenant) {
         Location::At(shard) => Err(elsewhere(tenant, &shard)),
         Location::InTransit => Err(ServiceError::Unprepared {
-            reason: format!("a move or import of tenant `{tenant}` has not ended"),
+            reason: format!(
+                "a move or import of tenant `{tenant}` has not ended; to discard it, run `escapement tenant move {tenant} --abort`"
+            ),
         }),
         Location::Here | Location::Unknown => {
             let number = replica.tenant_number(tenant).filter(|number| !replica.is_gone(*number));

@@ -13,7 +13,7 @@ use std::io::{self, Read, Write};
 use escapement_actors::ports::Cipher;
 use escapement_domain::codec::{self, CodecError};
 use escapement_domain::record::{ChainHead, Hash, link};
-use escapement_domain::shard::{COMMAND_BYTES_MAX, FORMAT, ShardStep};
+use escapement_domain::shard::{COMMAND_BYTES_MAX, FORMAT, ShardStep, decompress_part};
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -196,7 +196,9 @@ impl<R: Read> ExportReader<R> {
         let mut digest = Sha256::new();
         for expected in 0..manifest.parts {
             match next()? {
-                Some(ShardStep::Stage(index, part)) if index == expected => digest.update(part.open()?),
+                Some(ShardStep::Stage(index, part)) if index == expected => {
+                    digest.update(decompress_part(&part))
+                }
                 _ => return Err(Inconsistent(DISORDERED)),
             }
         }

@@ -142,6 +142,9 @@ impl ShardService<'_> {
         let request = ShardRequest { tenant: tenant.into(), epoch, step };
         self.commit_import_step(caller, &request).await?;
         self.deps.machine.read(|replica| check_applied(replica, &request))?;
+        if is_complete {
+            self.cancel_unlisted(caller, tenant).await?;
+        }
         let undecryptable = if is_complete { self.undecryptable_values(tenant) } else { Vec::new() };
         if !undecryptable.is_empty() {
             let values = undecryptable.len();
@@ -181,18 +184,37 @@ impl ShardService<'_> {
         Ok(was_paused)
     }
 
+    /// Whether an import of the tenant has begun and not ended.
+    #[must_use]
+    pub fn is_importing(self, tenant: &str) -> bool {
+        self.deps
+            .machine
+            .read(|replica| matches!(replica.place(tenant), Place::Arriving(it) if it.from.is_none()))
+    }
+
+    /// Whether the tenant is still paused after an import.
+    #[must_use]
+    pub fn is_paused(self, tenant: &str) -> bool {
+        self.deps
+            .machine
+            .read(|state| state.tenant_number(tenant).is_some_and(|it| state.queue().is_suspended(it)))
+    }
+
     async fn next_import_epoch(self, tenant: &str) -> Result<u64, ServiceError> {
         if is_reserved(tenant) || tenant.len() > SUBJECT_BYTES_MAX || tenant.contains(char::is_control) {
             return Err(invalid("", format!("`{}` cannot be the name of a tenant", shown(tenant))));
         }
+        let lost = self.lost_arrival(tenant).await;
         let epoch = self.deps.machine.read(|replica| match (active_number(replica, tenant), replica.place(tenant)) {
             (Ok(_), _) => Err(conflict(format!(
                 "this cluster already has a tenant `{tenant}`; to replace it, first run `escapement tenant delete {tenant}`"
             ))),
-            (Err(error), Place::Elsewhere(_) | Place::HandedOver(_)) => Err(error),
-            _ => Ok(replica.epoch(tenant) + 1),
+            (Err(error), Place::Elsewhere(_) | Place::HandedOver(_)) if lost.is_none() => Err(error),
+            _ => Ok(lost.unwrap_or_else(|| replica.epoch(tenant)) + 1),
         })?;
-        self.claim_name(tenant).await?;
+        if lost.is_none() {
+            self.claim_name(tenant).await?;
+        }
         Ok(epoch)
     }
 

@@ -109,13 +109,17 @@ impl ShardService<'_> {
     }
 
     async fn tenants_of(self, shard: &str) -> Result<Vec<LocalTenant>, String> {
+        // The list already names the shard.
+        let unreachable = |reason: String| {
+            format!("unreachable: {}", reason.trim_start_matches(&format!("shard `{shard}`: ")))
+        };
         match self.link_status(shard).await {
             LinkStatus::Linked => self
                 .call(shard, &LinkRequest::Inventory)
                 .await
-                .map_err(|error| format!("unreachable: {error}")),
+                .map_err(|error| unreachable(error.to_string())),
             LinkStatus::Refused(reason) => Err(format!("refused: {reason}")),
-            LinkStatus::Unreachable(reason) => Err(format!("unreachable: {reason}")),
+            LinkStatus::Unreachable(reason) => Err(unreachable(reason)),
         }
     }
 

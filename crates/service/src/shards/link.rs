@@ -54,6 +54,24 @@ pub(super) enum LinkRequest {
     Inventory,
 }
 
+impl LinkRequest {
+    /// Sends this request, whose response has the type `T`.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        link: &dyn ShardLink,
+        shard: &str,
+    ) -> Result<T, LinkError> {
+        let response =
+            link.call(shard, codec::encode(self)).await.map_err(|reason| unavailable(shard, &reason))?;
+        codec::decode::<_, LINK_MESSAGE_BYTES_MAX>("response of a shard", &response)
+            .map_err(|error| unavailable(shard, &error.to_string()))?
+    }
+}
+
+fn unavailable(shard: &str, reason: &str) -> LinkError {
+    LinkError::Unavailable(format!("shard `{shard}`: {reason}"))
+}
+
 /// Why a request to another shard failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LinkError {
@@ -139,11 +157,8 @@ impl ShardService<'_> {
         shard: &str,
         request: &LinkRequest,
     ) -> Result<T, LinkError> {
-        let unavailable = |reason: String| LinkError::Unavailable(format!("shard `{shard}`: {reason}"));
-        let link = self.shards.link.get().ok_or_else(|| unavailable("it is not configured".into()))?;
-        let response = link.call(shard, codec::encode(request)).await.map_err(unavailable)?;
-        codec::decode::<_, LINK_MESSAGE_BYTES_MAX>("response of a shard", &response)
-            .map_err(|error| unavailable(error.to_string()))?
+        let link = self.shards.link.get().ok_or_else(|| unavailable(shard, "it is not configured"))?;
+        request.send(&**link, shard).await
     }
 
     /// Commits a step in this cluster, and waits until this node has applied it.

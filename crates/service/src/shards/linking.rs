@@ -58,7 +58,7 @@ pub(super) struct Description {
     /// The master key that encrypts, and those that stored values need. Comparing these lets a rotation proceed one
     /// shard at a time.
     master_keys_in_use: BTreeSet<KeyId>,
-    tenants: Tenants,
+    pub(super) tenants: Tenants,
     /// The [former shards](Replica::former_shards) of its tenants.
     moves: BTreeMap<Arc<str>, BTreeMap<Arc<str>, u64>>,
 }
@@ -68,6 +68,7 @@ type Tenants = BTreeMap<Arc<str>, Presence>;
 /// The result of the last comparison with a peer.
 pub(super) struct Verdict {
     refusal: Option<String>,
+    master_keys_in_use: BTreeSet<KeyId>,
     /// Only the directory keeps them, to assign tenants while the peer is unreachable.
     tenants: Tenants,
 }
@@ -81,6 +82,26 @@ fn tenants_of(replica: &Replica) -> Tenants {
 }
 
 impl Description {
+    fn is_active(&self, tenant: &str) -> bool {
+        matches!(self.tenants.get(tenant), Some(Presence::Active(_)))
+    }
+
+    /// The steps that correct the state of the shard `own`, if this is the description of `shard`.
+    pub(super) fn relocations(&self, shard: &str, own: &str, state: &Replica) -> Vec<ShardRequest> {
+        let outdated = self.moves.iter().filter_map(|(tenant, former)| {
+            let epoch = former.values().copied().max().unwrap_or(0);
+            // A tenant that was deleted there does not displace one that was restored here.
+            let left_in = former.get(own).copied().filter(|_| self.is_active(tenant)).unwrap_or(0);
+            let step = ShardStep::Relocate { shard: shard.into(), left_in };
+            state.is_outdated(tenant, epoch, left_in).then(|| ShardRequest {
+                tenant: tenant.clone(),
+                epoch,
+                step,
+            })
+        });
+        outdated.collect()
+    }
+
     fn difference(&self, peer: &Self) -> Option<String> {
         let missing_there = self.master_keys_in_use.difference(&peer.master_keys);
         let mut missing = missing_there.chain(peer.master_keys_in_use.difference(&self.master_keys));
@@ -132,6 +153,13 @@ impl ShardService<'_> {
         found.map(|(name, _)| name.clone())
     }
 
+    /// Another shard that used a master key at the last comparison. Without that key, the link would be refused.
+    #[must_use]
+    pub fn shard_using(self, key: KeyId) -> Option<Arc<str>> {
+        let verdicts = self.shards.routing.verdicts.lock();
+        verdicts.iter().find(|(_, it)| it.master_keys_in_use.contains(&key)).map(|(shard, _)| shard.clone())
+    }
+
     /// Compares this cluster with another shard now.
     pub async fn link_status(self, shard: &str) -> LinkStatus {
         if self.shard_settings().is_none() || *shard == *self.deps.name {
@@ -164,14 +192,15 @@ impl ShardService<'_> {
         }
     }
 
-    /// Refuses to start a move unless the link is allowed.
-    pub(super) async fn check_move_to(self, shard: &str) -> Result<(), ServiceError> {
+    /// Refuses to start a move unless the link is allowed. Returns the tenant's epoch on the target, or 0 if that is
+    /// not known.
+    pub(super) async fn check_move_to(self, shard: &str, tenant: &str) -> Result<u64, ServiceError> {
         match self.link_status(shard).await {
-            LinkStatus::Linked => Ok(()),
+            LinkStatus::Linked => Ok(self.last_move_on(shard, tenant).await.map_or(0, |last| last.epoch)),
             LinkStatus::Refused(reason) => Err(ServiceError::Unprepared {
                 reason: format!("the link to shard `{shard}` is refused: {reason}"),
             }),
-            LinkStatus::Unreachable(_) => self.require_link(shard).await,
+            LinkStatus::Unreachable(_) => self.require_link(shard).await.map(|()| 0),
         }
     }
 
@@ -206,23 +235,14 @@ impl ShardService<'_> {
 
     /// Routes a peer's tenants to it directly, so that their former shards can fail or be retired.
     async fn learn_moves(self, shard: &str, peer: &Description) -> Result<(), ServiceError> {
-        for (tenant, former) in &peer.moves {
-            let epoch = former.values().copied().max().unwrap_or(0);
-            // A tenant that was deleted there does not displace one that was restored here.
-            let is_active = matches!(peer.tenants.get(tenant), Some(Presence::Active(_)));
-            let left_in = former.get(&self.deps.name).copied().filter(|_| is_active).unwrap_or(0);
-            if is_active {
-                self.shards.routing.homes.insert(tenant.clone(), shard.into());
+        for tenant in peer.moves.keys().filter(|tenant| peer.is_active(tenant)) {
+            self.shards.routing.homes.insert(tenant.clone(), shard.into());
+        }
+        for request in self.deps.machine.read(|replica| peer.relocations(shard, &self.deps.name, replica)) {
+            if matches!(self.presence(&request.tenant), Presence::Active(_)) {
+                tracing::warn!(tenant = %request.tenant, shard, "stopping an outdated copy of a tenant that has moved");
             }
-            if !self.deps.machine.read(|replica| replica.is_outdated(tenant, epoch, left_in)) {
-                continue;
-            }
-            if matches!(self.presence(tenant), Presence::Active(_)) {
-                tracing::warn!(%tenant, shard, "stopping an outdated copy of a tenant that has moved");
-            }
-            let step = ShardStep::Relocate { shard: shard.into(), left_in };
-            self.commit(&shard_caller(&self.deps.name), ShardRequest { tenant: tenant.clone(), epoch, step })
-                .await?;
+            self.commit(&shard_caller(&self.deps.name), request).await?;
         }
         Ok(())
     }
@@ -237,6 +257,7 @@ impl ShardService<'_> {
         let refusal = own.difference(&peer).or(clashes);
         Ok(Verdict {
             refusal,
+            master_keys_in_use: peer.master_keys_in_use,
             tenants: if own.directory == self.deps.name { peer.tenants } else { Tenants::new() },
         })
     }

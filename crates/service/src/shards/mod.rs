@@ -13,6 +13,8 @@ mod link;
 mod linking;
 mod mover;
 mod moves;
+mod pruned_history;
+mod restoring;
 mod routing;
 
 use std::sync::{Arc, OnceLock};
@@ -27,6 +29,7 @@ pub use self::inventory::{Inventory, LoadView, TenantView};
 pub use self::link::{LINK_MESSAGE_BYTES_MAX, LinkError, ShardLink};
 pub use self::linking::{LinkStatus, ShardSettings};
 pub use self::moves::{MovePhase, MoveView};
+pub use self::restoring::PeerTenants;
 pub use self::routing::{HOPS_MAX, Stay};
 
 /// What a node keeps in memory about other shards.

@@ -34,6 +34,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
 /// The most records that may be left to copy during the pause.
 const HANDOVER_LAG_MAX: u64 = 2 * RECORDS_PER_COMMAND_MAX as u64;
+/// Above this number, the handover waits as long as each round reduces it by a quarter.
+const HANDOVER_LAG_GOAL: u64 = 512;
 
 pub(super) async fn run(service: Service) {
     let mut leadership = service.deps.log.leadership();
@@ -153,6 +155,7 @@ impl Mover<'_> {
             }
         };
         let head = || self.read(|replica| replica.head(number).sequence);
+        let lag_before = head().saturating_sub(copied.sequence);
         let records = self.records(number, copied.sequence, head()).await?;
         let is_first = copied == self.service.deps.read_models.begin(number);
         if is_first && !records.is_empty() {
@@ -163,7 +166,9 @@ impl Mover<'_> {
         FileSender::new(self, number, files).send_ended_in(&records).await?;
         self.copy(&records).await?;
         let copied = copied.sequence + records.len() as u64;
-        if head().saturating_sub(copied) > HANDOVER_LAG_MAX {
+        let lag = head().saturating_sub(copied);
+        let is_gaining = lag < lag_before - lag_before / 4;
+        if lag > HANDOVER_LAG_MAX || lag > HANDOVER_LAG_GOAL && is_gaining {
             return Ok(());
         }
         if self.read(|replica| replica.pinned_execution(number)).is_some() {
@@ -301,6 +306,7 @@ impl Mover<'_> {
         self.service.await_folded(self.service.deps.machine.applied()).await?;
         let from = Some(self.service.deps.name.clone());
         let begin = self.service.deps.read_models.begin(number);
+        self.service.check_pruned_history(self.tenant, number).await?;
         self.send(ShardStep::Prepare { from, begin, format: self.read(Replica::format) }).await.map(drop)
     }
 

@@ -131,7 +131,8 @@ impl ShardService<'_> {
         {
             return Ok(());
         }
-        self.check_move_to(to).await?;
+        // After a restore of this cluster, the target may know of later moves.
+        let epoch = epoch.max(self.check_move_to(to, tenant).await?);
         self.commit(
             caller,
             ShardRequest { tenant: tenant.into(), epoch: epoch + 1, step: ShardStep::Start(to.into()) },
@@ -186,6 +187,13 @@ impl ShardService<'_> {
             let mover = Mover { service: self, tenant: &tenant.into(), epoch: view.epoch, to };
             let status = tokio::time::timeout(PROGRESS_TIMEOUT, mover.status()).await;
             match status.unwrap_or_else(|_| Err(LinkError::Unavailable(format!("shard `{to}`: timed out")))) {
+                Ok(ArrivalStatus::Unknown | ArrivalStatus::Copying(_) | ArrivalStatus::Staging(_))
+                    if view.phase == MovePhase::Draining =>
+                {
+                    view.problem = Some(format!(
+                        "shard `{to}` has lost its record of the takeover: import the tenant there"
+                    ));
+                }
                 Ok(ArrivalStatus::Copying(head)) => view.copied = head.sequence.min(view.events),
                 Ok(ArrivalStatus::Staging(_) | ArrivalStatus::TakenOver(_)) => view.copied = view.events,
                 Ok(_) => {}

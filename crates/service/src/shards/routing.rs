@@ -87,6 +87,7 @@ pub(super) enum RoutingRequest {
     Owner(OpaqueCredential),
     Standing(Arc<str>, Bearer),
     Callback(ExecutionId, LeaseToken, CallbackMessage),
+    LastMove(Arc<str>),
 }
 
 /// One uninterrupted period in which a tenant is served here. Two equal values mean that no handover lies between them.
@@ -208,6 +209,7 @@ impl ShardService<'_> {
             RoutingRequest::Assignment(tenant, if_new) => {
                 encoded(self.serve_assignment(from, &tenant, if_new).await)
             }
+            RoutingRequest::LastMove(tenant) => encoded(self.last_move(&tenant).await),
             RoutingRequest::Owner(credential) => encoded(self.current_owner(&credential).await),
             RoutingRequest::Standing(tenant, bearer) => encoded(self.standing(&tenant, &bearer).await),
             RoutingRequest::Callback(execution, token, message) => encoded(Ok(self

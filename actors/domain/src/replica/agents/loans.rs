@@ -60,7 +60,7 @@ impl Replica {
     /// Why the occurrences of a task with `offline` cannot be lent now.
     #[must_use]
     pub fn loan_obstacle(&self, task: &Task) -> Option<LoanObstacle> {
-        if task.phase() != Phase::Active {
+        if task.phase() != Phase::Active || self.queue.is_suspended(task.tenant) {
             return Some(LoanObstacle::NotActive);
         }
         let agent = task.rules.borrower().and_then(|host| {

@@ -125,9 +125,16 @@ impl Replica {
         let state = self.shards.frozen.get(&number).cloned().or_else(staged);
         self.shards.forget(number);
         // The parts are missing in a fold over a log from which the tenant was erased.
-        let Some(state) = state else { return };
+        let Some(mut state) = state else { return };
+        // Logged time was corrected while the tenant was in transit.
+        if state.logged > self.logged {
+            let (from, to) = (self.corrections.from, self.corrections.to);
+            Arc::make_mut(&mut state).rewind_instants(to, from.since(to));
+        }
         let transfer = Transfer { from: EXTRACTED, to: number, log_index };
         self.transfer(&state, transfer, slots.iter().cloned().flatten());
+        let installed = self.index.after(number, None).filter_map(|slot| self.tasks.get(slot));
+        installed.for_each(|task| self.bloom_index.put(task));
         // The leader replans all tasks if these were planned with older time zone data.
         self.zone_data = self.zone_data.clone().min(state.zone_data.clone());
         if let Some(deleted) = self.tenant_number(name) {

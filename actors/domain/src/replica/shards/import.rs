@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use crate::agent::AgentEvent;
+use crate::codec::Since;
 use crate::event::{Event, PauseCause, RequeueCause};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
@@ -16,6 +18,10 @@ use crate::task::state::{PauseTerms, Phase, Task};
 
 impl ApplyContext<'_> {
     pub(super) fn settle_import(&mut self, tenant: TenantId) {
+        // They may have been used up or revoked since.
+        for id in self.replica.agents.tokens_of(tenant).map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.record(tenant, Event::Agent(AgentEvent::TokenRevoked { id }, Since));
+        }
         let terms = PauseTerms { until: None, reason: Some(IMPORT_PAUSE_REASON.into()) };
         let active = self.replica.tasks_of(tenant, None).filter(|task| task.phase() == Phase::Active);
         for (slot, task) in active.map(|task| (task.slot, task.id)).collect::<Vec<_>>() {

@@ -95,8 +95,11 @@ impl Shards {
     }
 
     fn staged_bytes(&self, tenant: TenantId) -> Vec<u8> {
-        let parts = self.staged.get(&tenant).into_iter().flatten();
-        parts.filter_map(|part| part.open().ok()).collect::<Vec<_>>().concat()
+        let mut bytes = Vec::new();
+        for part in self.staged.get(&tenant).into_iter().flatten() {
+            bytes.extend_from_slice(&shard::decompress_part(part));
+        }
+        bytes
     }
 
     fn staged_parts(&self, tenant: TenantId) -> u32 {
@@ -314,7 +317,7 @@ impl ApplyContext<'_> {
         Accepted::Done
     }
 
-    fn relocate(&mut self, request: &ShardRequest, shard: &Arc<str>, left_in: u64) -> Accepted {
+    pub(super) fn relocate(&mut self, request: &ShardRequest, shard: &Arc<str>, left_in: u64) -> Accepted {
         let name = &request.tenant;
         if self.replica.is_outdated(name, request.epoch, left_in) {
             self.record_in_epoch(TenantId::CLUSTER, name, request.epoch, ShardFact::Relocated(shard.clone()));

@@ -32,7 +32,7 @@ impl ApplyContext<'_> {
         if format > self.replica.format {
             return Err(ShardRejection::NewerFormat(format).into());
         }
-        let superseded = self.check_vacant(name, from.is_none())?;
+        let superseded = self.check_vacant(request, from.is_none())?;
         let next = TenantId(u32::try_from(self.replica.tenants.len()).unwrap_or(u32::MAX));
         let number = self.number_of(&copy_name(next, name), None)?;
         superseded.into_iter().for_each(|chain| self.discard_chain(chain));
@@ -46,10 +46,17 @@ impl ApplyContext<'_> {
     }
 
     /// Checks that a tenant may arrive, and returns the hash chain of an unfinished arrival.
-    fn check_vacant(&self, name: &Arc<str>, is_import: bool) -> Result<Option<TenantId>, ShardRejection> {
+    fn check_vacant(
+        &self,
+        request: &ShardRequest,
+        is_import: bool,
+    ) -> Result<Option<TenantId>, ShardRejection> {
+        let name = &request.tenant;
+        // An import skips epochs only to replace a tenant whose return this cluster forgot in a restore.
+        let skips_epochs = request.epoch > self.replica.epoch(name).saturating_add(1);
         match self.replica.place(name) {
             _ if self.active_number(name).is_ok() => Err(ShardRejection::NameTaken),
-            Place::Elsewhere(_) if is_import => Err(ShardRejection::NotHere),
+            Place::Elsewhere(_) if is_import && !skips_epochs => Err(ShardRejection::NotHere),
             Place::Here | Place::Elsewhere(_) => Ok(None),
             Place::Arriving(arrival) if arrival.from.is_none() == is_import => Ok(Some(arrival.number)),
             _ => Err(ShardRejection::Moving),
@@ -69,7 +76,7 @@ impl ApplyContext<'_> {
         {
             return Ok(());
         }
-        self.check_vacant(name, from.is_none())?.into_iter().for_each(|chain| self.discard_chain(chain));
+        self.check_vacant(request, from.is_none())?.into_iter().for_each(|chain| self.discard_chain(chain));
         self.record_in_epoch(
             TenantId::CLUSTER,
             name,

@@ -14,7 +14,7 @@ use crate::record::{ChainHead, Hash};
 use crate::replica::Replica;
 use crate::replica::backfills::Backfill;
 use crate::replica::bulk::Bulk;
-use crate::shard::{Manifest, PART_BYTES};
+use crate::shard::{Manifest, compress_state};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
@@ -52,7 +52,7 @@ impl Transfer {
 }
 
 impl Replica {
-    /// A replica with only this tenant, under the number [`EXTRACTED`].
+    /// A replica with only this tenant, under the number [`EXTRACTED`]. It has no search index.
     #[must_use]
     pub fn extract(&self, tenant: TenantId) -> Self {
         let mut alone = Self {
@@ -73,8 +73,7 @@ impl Replica {
         let mut bytes = Vec::new();
         let written = self.freeze().write_to(&mut bytes);
         debug_assert!(written.is_ok(), "writing to memory cannot fail");
-        let parts: Vec<Sealed> =
-            bytes.chunks(PART_BYTES).map(|part| Sealed::in_clear(part.to_vec())).collect();
+        let parts = compress_state(&bytes);
         let manifest = Manifest {
             head,
             digest: Hash::of(&bytes),
@@ -166,12 +165,11 @@ impl Replica {
     fn transfer_tasks(&mut self, source: &Self, transfer: Transfer, slots: impl Iterator<Item = u32>) {
         for (task, slot) in source.tasks_of(transfer.from, None).zip(slots) {
             self.revisions += 1;
-            let rules = self.register_rules(transfer.to, &task.rules);
-            self.insert_task(Task {
+            self.register_interned_rules(transfer.to, &task.rules);
+            self.insert_unsearchable_task(Task {
                 tenant: transfer.to,
                 slot,
                 revision: self.revisions,
-                rules,
                 ..task.clone()
             });
         }

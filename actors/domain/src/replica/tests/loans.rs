@@ -217,3 +217,13 @@ fn an_occurrence_that_a_fast_clock_ran_early_outlasts_a_second_loan() {
     assert_eq!(world.pending(), [2, 3, 4].map(minute));
     assert!(world.pass_to(1).is_empty());
 }
+
+#[test]
+fn nothing_is_lent_while_the_tenant_is_paused() {
+    let mut world = World::with_agents("a", &on(named("a")));
+    world.create(2, &offline(), Some(minute(1).0));
+    for is_paused in [true, false] {
+        world.replica.queue.set_suspended(world.tenant(), is_paused);
+        assert_eq!(world.replica.wants_loan(world.task(TASK), Timestamp(world.now)), !is_paused);
+    }
+}

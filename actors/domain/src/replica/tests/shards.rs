@@ -263,6 +263,39 @@ fn only_a_source_that_forgot_its_handover_is_fenced_and_only_a_later_location_is
     assert_eq!(from_backup.replica.location("acme"), Location::At("fourth".into()));
 }
 
+#[test]
+fn a_tenant_in_transit_does_not_miss_a_clock_correction() {
+    let correct = |world: &mut World| {
+        world.now = 500_000;
+        let to = crate::timestamp::Timestamp(world.now);
+        world.scheduler(Request::CorrectClock { to, since: Since }).unwrap();
+    };
+    for is_taken_back in [false, true] {
+        let (mut source, mut target) = clusters();
+        let mut all = hand_over(&mut source, 1);
+        let takeover = all.pop().unwrap();
+        steps(&mut target, 1, all);
+        let (home, last) = if is_taken_back {
+            (&mut source, ShardStep::TakeBack("no".into()))
+        } else {
+            (&mut target, takeover)
+        };
+        correct(home);
+        steps(home, 1, [last]);
+        assert!(home.only_open().grant().unwrap().since.0 <= home.now);
+    }
+}
+
+#[test]
+fn a_tenant_that_has_left_is_imported_only_after_a_later_move() {
+    let (mut world, _) = clusters();
+    let file = arrival(None, &chain(&world, world.tenant()), &world.replica.extract(world.tenant()));
+    steps(&mut world, 1, [ShardStep::Relocate { shard: "target".into(), left_in: 1 }]);
+    assert_eq!(step(&mut world, 2, file[0].clone()), Err(ShardRejection::NotHere.into()));
+    steps(&mut world, 3, file);
+    assert_eq!(world.replica.location("acme"), Location::Here);
+}
+
 /// Every test of the rules ends by checking that the state it has built could be moved.
 impl Drop for World {
     fn drop(&mut self) {
