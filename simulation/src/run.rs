@@ -4,6 +4,7 @@ use escapement_domain::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, Evidence, OperationOutcome, Violation};
 use crate::invariants::{self, Judgement, hosts, loans, notified, shards, timers, workflows};
+use crate::notifications::NotificationEvidence;
 use crate::plants::Planted;
 use crate::profile::Profile;
 use crate::trace::TraceDigest;
@@ -64,21 +65,23 @@ pub fn run(order: RunOptions) -> std::io::Result<Verdict> {
     if profile == Profile::Shards {
         let (both, trace) = world::shards::run(order)?;
         let (stitched, judgement) = shards::judge(&both);
-        return Ok(conclude(stitched, judgement, shards::shortfalls(&both), trace));
+        return Ok(conclude(
+            stitched,
+            &shards::stitch_notifications(&both),
+            judgement,
+            shards::shortfalls(&both),
+            trace,
+        ));
     }
     let (evidence, received, trace) = world::run_with_receivers(seed, profile, active_ms, planted, spoken)?;
-    let mut judgement = invariants::judge(&evidence);
-    let mut shortfalls = Vec::new();
-    if profile == Profile::Notifications {
-        judgement.violations.extend(notified::violations(&evidence, &received));
-        shortfalls = notified::shortfalls(&evidence, &received);
-    }
-    Ok(conclude(evidence, judgement, shortfalls, trace))
+    let judgement = invariants::judge(&evidence);
+    Ok(conclude(evidence, &received, judgement, Vec::new(), trace))
 }
 
 /// Adds the invariants and minimums of the workload, and the totals.
 fn conclude(
     evidence: Evidence,
+    received: &NotificationEvidence,
     judgement: Judgement,
     other_shortfalls: Vec<String>,
     trace: TraceDigest,
@@ -87,6 +90,10 @@ fn conclude(
     let Judgement { mut violations, matched, matched_soon } = judgement;
     let mut shortfalls = invariants::shortfalls(&evidence, matched);
     shortfalls.extend(other_shortfalls);
+    if profile == Profile::Notifications {
+        violations.extend(notified::violations(&evidence, received));
+        shortfalls.extend(notified::shortfalls(&evidence, received));
+    }
     if profile == Profile::Workflows {
         violations.extend(workflows::violations(&evidence));
         shortfalls.extend(workflows::shortfalls(&evidence));

@@ -7,6 +7,7 @@ use escapement_domain::record::Record;
 use escapement_domain::shard::ShardFact;
 
 use crate::evidence::Evidence;
+use crate::notifications::NotificationEvidence;
 
 /// The names of the clusters. Every tenant begins and ends on the first.
 pub(crate) const NAMES: [&str; 2] = ["east", "west"];
@@ -63,6 +64,8 @@ pub(crate) fn step_of(record: &Record) -> Option<&'static str> {
 pub(crate) struct ShardEvidence {
     /// The first also has the operations of all clients, and the attempts of external workers and agents.
     pub(crate) clusters: [Evidence; 2],
+    /// The notifications that each cluster sent.
+    pub(crate) received: [NotificationEvidence; 2],
     /// The losses of a leader that did not occur.
     pub(crate) uncovered: BTreeSet<LeaderLoss>,
     /// Periods with a fault on the link, including a recovery margin.

@@ -164,10 +164,13 @@ impl World {
         shard: Option<shards::Shard>,
     ) -> Rc<Self> {
         let network_faults = Arc::new(Network::new(&context));
+        let second = shard.as_ref().and_then(|shard| shard.second.as_ref());
+        let receivers =
+            second.map_or_else(Receivers::default, |second| second.receivers.for_another_cluster());
         let world = Rc::new(Self {
             shard,
             target: Target::new(&context),
-            receivers: Receivers::default(),
+            receivers,
             network: MemoryNetwork::with_faults(network_faults.clone()),
             network_faults,
             context,

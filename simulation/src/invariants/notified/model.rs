@@ -73,7 +73,9 @@ impl<'a> Model<'a> {
         let mut model =
             Self { evidence, received, problems: BTreeMap::new(), calendars: Vec::new(), quiet: Vec::new() };
         let mut deleted = Vec::new();
-        for record in &evidence.records {
+        // With shards, other tenants fail too.
+        let tenant = evidence.last.notifications().all().next().map(|(tenant, ..)| tenant);
+        for record in evidence.records.iter().filter(|it| tenant.is_none_or(|own| it.header.tenant == own)) {
             let at = evidence.committed_at(record);
             match &record.event {
                 Event::TaskFailed { task, .. }

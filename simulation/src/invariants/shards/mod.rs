@@ -12,6 +12,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{Hash, Record};
 use escapement_domain::shard::{ShardEvent, ShardFact, original_of};
 
+pub(crate) use self::stitching::stitch_notifications;
 use self::stitching::{MergedLog, owner, stitch};
 use super::task_history::TaskHistories;
 use super::{Check, Judgement, chain, fold, judge_except, linearizable};

@@ -12,6 +12,7 @@ use escapement_domain::record::Record;
 use escapement_domain::shard::original_of;
 
 use crate::evidence::{Attempt, Counts, Evidence};
+use crate::notifications::{NotificationEvidence, Receipt};
 use crate::shards::ShardEvidence;
 
 /// Added to the node ids of the second cluster, because both count from 1.
@@ -83,6 +84,15 @@ pub(super) fn stitch(both: &ShardEvidence, log: &MergedLog) -> Evidence {
     stitched.without_quorum.sort_unstable();
     stitched.seen.extend(west.seen.iter().cloned());
     stitched
+}
+
+/// The notifications of both clusters, in the order of their arrival.
+pub(crate) fn stitch_notifications(both: &ShardEvidence) -> NotificationEvidence {
+    let [mut all, west] = both.received.clone();
+    all.receipts
+        .extend(west.receipts.into_iter().map(|receipt| Receipt { node: shifted(receipt.node), ..receipt }));
+    all.receipts.sort_by_key(|receipt| receipt.at);
+    all
 }
 
 fn shifted(node: NodeId) -> NodeId {

@@ -19,6 +19,7 @@ use tokio::task::spawn_local;
 pub(super) use self::receivers::Receivers;
 use self::requests::{STORM, definition};
 use super::World;
+use super::clients::TENANTS;
 use crate::evidence::ClientRequest;
 use crate::notifications::{DESTINATIONS, ESCALATION_MS_MAX, NOTIFICATIONS, ON_CALL, Response};
 
@@ -66,6 +67,8 @@ pub(super) async fn run(world: Rc<World>) {
 /// Waits for a random time in a range of ms. Returns `false` as soon as the world has healed.
 async fn next_turn(world: &World, low: u64, high: u64) -> bool {
     let remaining = (world.settings.active_ms + 1).saturating_sub(world.context.now());
+    // A run with shards may heal later than planned.
+    let remaining = if remaining == 0 && world.healed().is_none() { high } else { remaining };
     world.pause(world.context.draw(|rng| rng.between(low, high)).min(remaining)).await;
     world.healed().is_none()
 }
@@ -202,10 +205,12 @@ async fn drill(world: &Rc<World>) {
 
 /// Whether a task may still fail, or failed so recently that an escalation may follow.
 fn has_recent_failure(world: &World) -> bool {
-    let ledger = world.ledger.borrow();
+    let ledger = world.home(TENANTS[0]).ledger.borrow();
+    let Some(tenant) = ledger.state().tenant_number(TENANTS[0]) else { return true };
     let since = world.context.wall().minus(Span(ESCALATION_MS_MAX * 2));
-    let mut recent = ledger.records().iter().rev().take_while(|record| record.header.at > since);
-    !ledger.state().executions().is_empty()
+    let own = ledger.records().iter().filter(|record| record.header.tenant == tenant);
+    let mut recent = own.rev().take_while(|record| record.header.at > since);
+    ledger.state().used(tenant).open_executions > 0
         || recent.any(|record| matches!(record.event, Event::TaskFailed { .. } | Event::TaskLost { .. }))
 }
 

@@ -42,6 +42,11 @@ impl Receivers {
         Arc::new(SimMessenger { receivers: self.clone(), node, context: context.clone(), clock })
     }
 
+    /// The same receivers, with a separate record of what they receive.
+    pub(in crate::world) fn for_another_cluster(&self) -> Self {
+        Self { faults: self.faults.clone(), evidence: Arc::default() }
+    }
+
     /// Sets how a receiver responds from now on.
     pub(super) fn set(&self, name: &'static str, response: Response) {
         self.faults.lock().insert(name, response);

@@ -88,8 +88,8 @@ impl World {
 
     /// The tasks of this name.
     pub(super) fn tasks_named(&self, name: &str) -> Vec<TaskId> {
-        let ledger = self.ledger.borrow();
-        let tasks = ledger.state().tasks().iter();
+        let ledger = self.holder(TENANTS[0]).ledger.borrow();
+        let tasks = ledger.state().for_attempts_of(TENANTS[0]).tasks().iter();
         let named = tasks.filter(|task| task.definition.header().is_ok_and(|header| header.name == name));
         named.map(|task| task.id).collect()
     }
@@ -122,7 +122,7 @@ impl World {
             self.violate("workload", format!("invalid notification {text}: {parsed:?}"));
             return true;
         };
-        let put = self.call(TIMEOUT_MS, move |service| {
+        let put = self.call_home(TENANTS[0], TIMEOUT_MS, move |service| {
             async move {
                 service.notification_service().put_notification(&caller(None), notification.name, input).await
             }
@@ -133,7 +133,7 @@ impl World {
 
     /// Acknowledges or snoozes the incident of a task, if it was reported and not acknowledged before.
     pub(super) async fn acknowledge(&self, notification: &'static str, task: TaskId, snooze: Option<Span>) {
-        let read = self.call(TIMEOUT_MS, move |service| {
+        let read = self.call_home(TENANTS[0], TIMEOUT_MS, move |service| {
             async move { service.notification_service().notification(&caller(None), notification).await }
                 .boxed_local()
         });
@@ -152,7 +152,7 @@ impl World {
         };
         self.context
             .note(&[42, number], || format!("{notification}/{number} is acknowledged until {until:?}"));
-        let request = self.call(TIMEOUT_MS, move |service| {
+        let request = self.call_home(TENANTS[0], TIMEOUT_MS, move |service| {
             async move {
                 let notifications = service.notification_service();
                 notifications.acknowledge_incident(&caller(None), notification, number, until).await
@@ -167,7 +167,7 @@ impl World {
     /// Resends the undelivered messages of a notification. Returns whether an operator sees nothing that still
     /// waits or fails.
     pub(super) async fn resend(&self, notification: &'static str) -> bool {
-        let request = self.call(TIMEOUT_MS, move |service| {
+        let request = self.call_home(TENANTS[0], TIMEOUT_MS, move |service| {
             async move { service.notification_service().resend(&caller(None), notification, None).await }
                 .boxed_local()
         });

@@ -22,15 +22,25 @@ use self::link::{Link, LinkPort};
 use self::moves::TenantMover;
 use super::clients::{TENANTS, run_client};
 use super::context::SimContext;
-use super::{EPOCHS, World, in_runtime, watch};
+use super::{EPOCHS, World, in_runtime, notifications, watch};
 use crate::plants::Planted;
 use crate::profile::{Profile, Settings};
 use crate::run::RunOptions;
 use crate::shards::{LeaderLoss, NAMES, ShardEvidence, step_of};
 use crate::trace::TraceDigest;
 
-/// The profiles whose workload a run has, by its seed.
-const WORKLOADS: [Profile; 4] = [Profile::Agents, Profile::Workflows, Profile::Timers, Profile::Offline];
+/// The profiles whose workload and faults a run has, by its seed.
+const VARIANTS: [Profile; 9] = [
+    Profile::Partition,
+    Profile::Workflows,
+    Profile::Timers,
+    Profile::Offline,
+    Profile::Agents,
+    Profile::Notifications,
+    Profile::Ahead,
+    Profile::Clock,
+    Profile::Damage,
+];
 /// Until when a full run continues while a loss of a leader has not occurred, in ms.
 const ACTIVE_MS_MAX: u64 = 480_000;
 
@@ -41,7 +51,7 @@ pub(super) struct Shard {
     /// Signalled when a node has applied an entry.
     pub(super) applied: Notify,
     /// In the first cluster, the second one.
-    second: Option<Rc<World>>,
+    pub(super) second: Option<Rc<World>>,
 }
 
 type Clusters = [Rc<World>; 2];
@@ -49,8 +59,12 @@ type Clusters = [Rc<World>; 2];
 /// Runs a seed to its end.
 pub(crate) fn run(options: RunOptions) -> std::io::Result<(ShardEvidence, TraceDigest)> {
     let RunOptions { seed, profile, active_ms, planted, spoken } = options;
-    let settings =
-        Settings { profile: WORKLOADS[seed as usize % WORKLOADS.len()], ..profile.settings_for(active_ms) };
+    let variant = VARIANTS[seed as usize % VARIANTS.len()].settings();
+    let mut settings =
+        Settings { profile: variant.profile, faults: variant.faults, ..profile.settings_for(active_ms) };
+    if variant.fault_gap_ms == 0 {
+        settings.fault_gap_ms = 0;
+    }
     in_runtime(seed, profile, planted, async |mut rng| {
         let context = SimContext::new(rng.pick(&EPOCHS), rng, spoken);
         let (requests, received) = tokio::sync::mpsc::unbounded_channel();
@@ -67,8 +81,9 @@ pub(crate) fn run(options: RunOptions) -> std::io::Result<(ShardEvidence, TraceD
             uncovered = simulate(&clusters) => uncovered,
             () = await_stray_fire(&clusters[0]), if planted != Planted::NOTHING => LeaderLoss::all(),
         };
+        let received = clusters.each_ref().map(|cluster| cluster.receivers.take());
         let clusters = clusters.map(|cluster| cluster.close());
-        (ShardEvidence { clusters, uncovered, link_faults: link.faults.take() }, context.trace())
+        (ShardEvidence { clusters, received, uncovered, link_faults: link.faults.take() }, context.trace())
     })
 }
 
@@ -81,9 +96,13 @@ async fn simulate(clusters: &Clusters) -> BTreeSet<LeaderLoss> {
         spawn_local(crash_leaders(recorder.clone(), other.clone(), uncovered.clone()));
     }
     east.start_workload();
-    // A client's number selects its tenant. These are the two that the workload leaves free.
-    let ordinary = if east.settings.profile == Profile::Timers { [1, 2] } else { [0, 1] };
-    for number in ordinary {
+    // A client's number selects its tenant. These are the tenants that the workload leaves free.
+    let ordinary: &[u64] = match east.settings.profile {
+        Profile::Timers | Profile::Notifications => &[1, 2],
+        Profile::Workflows | Profile::Agents | Profile::Offline => &[0, 1],
+        _ => &[0, 1, 2],
+    };
+    for &number in ordinary {
         spawn_local(run_client(east.clone(), number));
     }
     let movers = (0..)
@@ -97,7 +116,12 @@ async fn simulate(clusters: &Clusters) -> BTreeSet<LeaderLoss> {
         }
         clusters.iter().for_each(World::heal);
     };
-    futures::future::join(healing, join_all(movers)).await;
+    let incidents = async {
+        if east.settings.profile == Profile::Notifications {
+            notifications::run(east.clone()).await;
+        }
+    };
+    futures::future::join3(healing, join_all(movers), incidents).await;
     join_all(clusters.iter().map(settle)).await;
     uncovered.take()
 }

@@ -36,6 +36,12 @@ impl World {
         self.second().filter(|second| second.location(tenant) == Location::Here).unwrap_or(self)
     }
 
+    /// As [`World::home`], but the source while the tenant is in transit.
+    pub(in crate::world) fn holder(&self, tenant: &str) -> &Self {
+        let is_leaving = |second: &&Self| second.location(tenant) == Location::InTransit;
+        self.second().filter(is_leaving).unwrap_or_else(|| self.home(tenant))
+    }
+
     /// As [`World::call`], on the tenant's cluster. Waits while the tenant is in transit.
     pub(in crate::world) async fn call_home<T: 'static>(
         &self,
