@@ -25,6 +25,7 @@
 //! | `network`, `inbound`, `wire`, `transport` | peer communication |
 //! | `supervisor`, `failure` | fatal errors |
 //! | `consensus`, `options`, `limits`, `codec`, `runtime` | configuration, limits, serialization, time and randomness |
+//! | `layouts` | tests of the released bytes of every serialized openraft type |
 //!
 //! # Starting a node
 //!
@@ -64,6 +65,8 @@ mod group;
 mod identity;
 mod inbound;
 mod integrity;
+#[cfg(test)]
+mod layouts;
 pub mod limits;
 mod log;
 mod machine;
