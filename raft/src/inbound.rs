@@ -103,12 +103,12 @@ impl Inbound {
         let receiving = self.receiving.clone();
         match request {
             Request::Append(append) => self.append(append),
-            Request::Vote(vote) => {
-                async move { raft.vote(vote).await.map(Response::Vote).map_err(|error| error.to_string()) }
-                    .boxed()
+            Request::Vote(vote) => async move {
+                raft.vote(vote.into()).await.map(Response::Vote).map_err(|error| error.to_string())
             }
+            .boxed(),
             Request::PreVote(vote) => async move {
-                raft.pre_vote(vote).await.map(Response::Vote).map_err(|error| error.to_string())
+                raft.pre_vote(vote.into()).await.map(Response::Vote).map_err(|error| error.to_string())
             }
             .boxed(),
             Request::Transfer(transfer) => async move {
@@ -162,8 +162,11 @@ impl Inbound {
 
     fn append(&self, append: AppendRequest) -> BoxFuture<'static, Result<Response, String>> {
         let raft = self.raft.clone();
-        async move { raft.append_entries(append).await.map(Response::Append).map_err(|error| error.to_string()) }
-            .boxed()
+        async move {
+            let response = raft.append_entries(append).await.map_err(|error| error.to_string())?;
+            Ok(Response::Append(response.into()))
+        }
+        .boxed()
     }
 }
 

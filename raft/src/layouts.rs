@@ -14,13 +14,13 @@ use serde::de::DeserializeOwned;
 
 use crate::codec::{self, Record};
 use crate::consensus::{
-    AppendRequest, AppendResponse, Commands, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta,
-    SnapshotResponse, StoredMembership, TransferRequest, Vote, VoteRequest, VoteResponse,
+    AppendRequest, Commands, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, SnapshotResponse,
+    StoredMembership, TransferRequest, Vote, VoteResponse,
 };
 use crate::integrity::Position;
 use crate::member::Member;
 use crate::snapshot::Head;
-use crate::wire::{Request, Response};
+use crate::wire::{AppendResponse, Request, Response, VoteRequest};
 
 // All numbers differ, so that swapped fields change the bytes.
 const VOTE: Vote = Vote { leader_id: LeaderId { term: 7, node_id: 2 }, committed: true };

@@ -191,10 +191,12 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<'_, S> {
     ) -> Result<StreamAppendResult<Consensus>, RpcError> {
         let result = match response {
             // Nothing precedes the first entry, so nothing can conflict with it.
-            Ok(Response::Append(AppendResponse::Conflict)) if previous.is_none() => {
+            Ok(Response::Append(wire::AppendResponse::Conflict)) if previous.is_none() => {
                 Err(self.client.unexpected())
             }
-            Ok(Response::Append(response)) => Ok(response.into_stream_result(previous, last)),
+            Ok(Response::Append(response)) => {
+                Ok(AppendResponse::from(response).into_stream_result(previous, last))
+            }
             Ok(_) => Err(self.client.unexpected()),
             Err(error) => Err(self.client.error(RPCTypes::AppendEntries, &error)),
         };
@@ -212,7 +214,7 @@ impl RaftNetworkV2<Consensus> for Client {
         option: RPCOption,
     ) -> Result<AppendResponse, RpcError> {
         match self.send(self.appends, &Request::Append(rpc), self.append_timeout(&option)).await {
-            Ok(Response::Append(response)) => Ok(response),
+            Ok(Response::Append(response)) => Ok(response.into()),
             Ok(_) => Err(self.unexpected()),
             Err(error) => Err(self.error(RPCTypes::AppendEntries, &error)),
         }
@@ -237,7 +239,7 @@ impl RaftNetworkV2<Consensus> for Client {
     }
 
     async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteResponse, RpcError> {
-        match self.send(Lane::Control, &Request::Vote(rpc), option.hard_ttl()).await {
+        match self.send(Lane::Control, &Request::Vote(rpc.into()), option.hard_ttl()).await {
             Ok(Response::Vote(response)) => Ok(response),
             Ok(_) => Err(self.unexpected()),
             Err(error) => Err(self.error(RPCTypes::Vote, &error)),
@@ -245,7 +247,7 @@ impl RaftNetworkV2<Consensus> for Client {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteResponse, RpcError> {
-        match self.send(Lane::Control, &Request::PreVote(rpc), option.hard_ttl()).await {
+        match self.send(Lane::Control, &Request::PreVote(rpc.into()), option.hard_ttl()).await {
             Ok(Response::Vote(response)) => Ok(response),
             Ok(_) => Err(self.unexpected()),
             Err(error) => Err(self.error(RPCTypes::Vote, &error)),

@@ -21,11 +21,12 @@ use tokio::sync::{Notify, oneshot, watch};
 use super::notes::{Loss, Peers, Position, SyncMark};
 use super::salvage::Prepared;
 use super::{Damage, Recovery, Repaired};
-use crate::consensus::{AppendRequest, LogId, StoredMembership, Vote, VoteRequest};
+use crate::consensus::{AppendRequest, LogId, StoredMembership, Vote};
 use crate::failure::Failure;
 use crate::group::Raft;
 use crate::identity::LOG;
 use crate::member::NodeId;
+use crate::wire::VoteRequest;
 
 /// The log state that two nodes exchange periodically.
 #[derive(Debug, Clone, Serialize, Deserialize)]
