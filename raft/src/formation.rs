@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use tokio::time::sleep;
 
 use crate::group::{Group, InitializeError};
@@ -55,6 +56,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// [`FormationError`] when waiting cannot help.
+#[boxed]
 pub async fn form(
     group: &Group,
     transport: &dyn Transport,

@@ -16,6 +16,8 @@ use crate::machine::name;
 use crate::member::{Address, NodeId};
 use crate::snapshot::{FileSnapshots, Head, SnapshotStore as _, Writer};
 
+type WriteState<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + 'a>;
+
 /// A data directory that is being bootstrapped.
 #[derive(Debug)]
 pub struct Foundation {
@@ -54,6 +56,10 @@ impl Foundation {
         address: &Address,
         state: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()> {
+        self.write_snapshot(index, address, Box::new(state))
+    }
+
+    fn write_snapshot(self, index: u64, address: &Address, state: WriteState<'_>) -> io::Result<()> {
         let node = self.directory.node();
         let disk = self.directory.disk();
         // Term 0 is lower than the term of any elected leader.

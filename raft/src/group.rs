@@ -9,7 +9,9 @@ use std::future::Future;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
+use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError as RaftInitializeError, RaftError};
 use tokio::sync::watch;
@@ -188,6 +190,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ReadError`].
+    #[boxed]
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let waited = self.inner.options.request_timeout;
         let index = self.read_index().await?;
@@ -205,6 +208,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ReadError`].
+    #[boxed]
     pub async fn read_index(&self) -> Result<u64, ReadError> {
         if self.inner.barrier.can_skip_round() && self.inner.latch.get().is_none() {
             return Ok(*self.applied().borrow());
@@ -249,6 +253,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ReadError::Stopped`] when it no longer will.
+    #[boxed]
     pub async fn wait_applied(&self, index: u64) -> Result<(), ReadError> {
         let mut applied = self.applied();
         tokio::select! {
@@ -286,6 +291,7 @@ impl Group {
     }
 
     /// Whether this node holds neither a vote nor an entry.
+    #[boxed]
     pub async fn pristine(&self) -> bool {
         matches!(self.inner.raft.is_initialized().await, Ok(false))
     }
@@ -295,6 +301,7 @@ impl Group {
     ///
     /// # Errors
     /// [`InitializeError`].
+    #[boxed]
     pub async fn initialize(&self, members: BTreeMap<NodeId, Member>) -> Result<(), InitializeError> {
         match self.inner.raft.initialize(members).await {
             Ok(()) => Ok(()),
@@ -309,6 +316,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
+    #[boxed]
     pub async fn add_learner(&self, node: NodeId, address: Address) -> Result<(), ChangeError> {
         self.inner.change(Change::AddLearner { node, address }).await
     }
@@ -317,6 +325,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
+    #[boxed]
     pub async fn promote(&self, node: NodeId) -> Result<(), ChangeError> {
         self.inner.change(Change::Promote { node }).await
     }
@@ -325,6 +334,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
+    #[boxed]
     pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
         self.inner.change(Change::Remove { node }).await
     }
@@ -333,12 +343,14 @@ impl Group {
     ///
     /// # Errors
     /// [`ChangeError`].
+    #[boxed]
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), ChangeError> {
         self.inner.change(Change::TransferLeadership { to }).await
     }
 
     /// Stops, and returns when the storage is closed. The other nodes see it as a crash: hand the
     /// leadership over first where that matters.
+    #[boxed]
     pub async fn shutdown(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(1);
         const POLLS_MAX: u32 = 5_000;
@@ -358,6 +370,6 @@ impl Group {
     /// after an ordinary [`shutdown`](Self::shutdown). The process should then end.
     pub fn failed(&self) -> impl Future<Output = Failure> + Send + 'static {
         let latch = self.inner.latch.clone();
-        async move { latch.failed().await }
+        async move { latch.failed().await }.boxed()
     }
 }

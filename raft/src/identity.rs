@@ -119,8 +119,11 @@ impl DataDirectory {
     /// [`IdentityError`] when it is in use, belongs to another node or cluster, is damaged or cannot be
     /// written.
     pub fn open(path: impl Into<PathBuf>, cluster: &str, node: NodeId) -> Result<Self, IdentityError> {
+        Self::open_path(path.into(), cluster, node)
+    }
+
+    fn open_path(path: PathBuf, cluster: &str, node: NodeId) -> Result<Self, IdentityError> {
         check_cluster(cluster)?;
-        let path = path.into();
         fs::create_dir_all(&path)?;
         let lock = lock(&path)?;
         let identity = match fs::read(path.join(FILE)) {
@@ -144,7 +147,10 @@ impl DataDirectory {
     /// # Errors
     /// As [`DataDirectory::open`], and [`IdentityError::Empty`] when there is none.
     pub fn reopen(path: impl Into<PathBuf>) -> Result<Self, IdentityError> {
-        let path = path.into();
+        Self::reopen_path(path.into())
+    }
+
+    fn reopen_path(path: PathBuf) -> Result<Self, IdentityError> {
         if !path.join(FILE).is_file() {
             return Err(IdentityError::Empty { path });
         }

@@ -109,11 +109,26 @@ impl Proposer {
         self.propose_up_to(self.options.entry_bytes, command).await
     }
 
+    /// Not boxed, to save an allocation per proposal. Every crate that awaits it compiles it, so it only waits.
     pub(crate) async fn propose_up_to(
         &self,
         limit: usize,
         command: Bytes,
     ) -> Result<Committed, ProposeError> {
+        let answer = self.enqueue(limit, command)?;
+        let waited = self.options.propose_timeout;
+        match tokio::time::timeout(waited, answer).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) => Err(ProposeError::Stopped),
+            Err(_) => Err(ProposeError::Unknown { waited }),
+        }
+    }
+
+    fn enqueue(
+        &self,
+        limit: usize,
+        command: Bytes,
+    ) -> Result<oneshot::Receiver<Result<Committed, ProposeError>>, ProposeError> {
         let bytes = command.len();
         if bytes > limit {
             return Err(ProposeError::TooLarge { bytes, limit });
@@ -134,12 +149,7 @@ impl Proposer {
                 mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
             });
         }
-        let waited = self.options.propose_timeout;
-        match tokio::time::timeout(waited, answer).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(ProposeError::Stopped),
-            Err(_) => Err(ProposeError::Unknown { waited }),
-        }
+        Ok(answer)
     }
 }
 

@@ -14,6 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage as _;
 
@@ -96,6 +97,11 @@ impl SurvivingDisk {
         path: impl Into<PathBuf>,
         cipher: Option<Arc<dyn Cipher>>,
     ) -> Result<Self, RecoveryError> {
+        Self::read_directory(path.into(), cipher).await
+    }
+
+    #[boxed]
+    async fn read_directory(path: PathBuf, cipher: Option<Arc<dyn Cipher>>) -> Result<Self, RecoveryError> {
         let directory = DataDirectory::reopen(path)?.encrypted_with(cipher);
         let options = Options::new(directory.local().cluster);
         let open = Open::new(Some(directory.clone()));
@@ -210,6 +216,7 @@ impl SurvivingDisk {
     ///
     /// # Errors
     /// I/O errors. It is safe to repeat after a failure.
+    #[boxed]
     pub async fn become_sole_member(self) -> io::Result<()> {
         let node = self.node();
         let mut members = self.members();

@@ -5,8 +5,9 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use async_recursion::async_recursion as boxed;
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
 
@@ -24,6 +25,15 @@ impl DataDirectory {
     /// # Errors
     /// I/O errors; files that were not yet rewritten are unchanged.
     pub async fn rewrite(&self, exchange: impl FnOnce(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
+        let Some(new) = self.write_copies().await? else { return Ok(()) };
+        exchange(&new, &self.log())?;
+        File::open(self.path())?.sync_all()?;
+        fs::remove_dir_all(new)
+    }
+
+    /// Rewrites the snapshots, and returns the path of a synced copy of the log if there is a log.
+    #[boxed]
+    async fn write_copies(&self) -> io::Result<Option<PathBuf>> {
         let snapshots = FileSnapshots::open(self.snapshots(), self.cipher())?;
         // A copy would make damaged files look intact.
         if let Some(damage) = inspect(&DirectoryVolume::open(self)?, &snapshots)?.any_damage() {
@@ -33,16 +43,14 @@ impl DataDirectory {
         let log = self.log();
         let new = self.log().with_extension("new");
         if !log.exists() {
-            return Ok(());
+            return Ok(None);
         }
         if new.exists() {
             fs::remove_dir_all(&new)?;
         }
         self.copy_log(&log, &new).await?;
         File::open(&new)?.sync_all()?;
-        exchange(&new, &log)?;
-        File::open(self.path())?.sync_all()?;
-        fs::remove_dir_all(new)
+        Ok(Some(new))
     }
 
     async fn copy_log(&self, from: &Path, to: &Path) -> io::Result<()> {

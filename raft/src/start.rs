@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
+use async_recursion::async_recursion as boxed;
 use openraft::storage::RaftLogStorage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -98,8 +99,17 @@ impl Group {
         replicated: Arc<dyn Replicated>,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {
+        Self::start_on_disk(options, disk.into(), replicated, transport).await
+    }
+
+    #[boxed]
+    async fn start_on_disk(
+        options: Options,
+        disk: Disk,
+        replicated: Arc<dyn Replicated>,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, StartError> {
         options.validate()?;
-        let disk = disk.into();
         let local = transport.local().clone();
         if let Disk::Directory(directory) = &disk
             && directory.local() != local

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::consensus::Metrics;
@@ -13,6 +14,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ReadError::Stopped`] when this node stops first.
+    #[boxed]
     pub async fn trigger_snapshot(&self) -> Result<u64, ReadError> {
         const RETRIGGER_INTERVAL: Duration = Duration::from_millis(100);
         let wanted = *self.applied().borrow();
@@ -39,6 +41,7 @@ impl Group {
     ///
     /// # Errors
     /// [`ReadError::Stopped`] when this node stops first.
+    #[boxed]
     pub async fn purge(&self, upto: u64) -> Result<(), ReadError> {
         let is_gone = |metrics: &Metrics| metrics.purged.is_some_and(|purged| purged.index >= upto);
         let mut metrics = self.inner.raft.metrics();

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -39,6 +40,7 @@ pub(crate) trait LiveLog: Send + Sync + 'static {
 impl Group {
     /// Verifies the Raft log and the snapshots on disk, and repairs what is damaged. Returns the damage that
     /// remains.
+    #[boxed]
     pub async fn verify_storage(&self) -> Vec<Damage> {
         let _one = self.inner.scrubbing.lock().await;
         let mut remaining = self.inner.scrub_snapshots().await;
@@ -48,6 +50,7 @@ impl Group {
     }
 
     /// Waits for the next repair of this node's log or snapshots. Each repair is returned once.
+    #[boxed]
     pub async fn next_repair(&self) -> Repaired {
         self.inner.guard.next_repair().await
     }

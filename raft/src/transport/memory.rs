@@ -105,8 +105,11 @@ impl MemoryNetwork {
     /// context.
     #[must_use]
     pub fn connect(&self, local: Local, address: impl Into<String>) -> MemoryTransport {
+        self.connect_at(local, address.into())
+    }
+
+    fn connect_at(&self, local: Local, address: String) -> MemoryTransport {
         let dispatcher = RequestDispatcher::new(local);
-        let address = address.into();
         let (inbox, deliveries) = mpsc::unbounded_channel();
         runtime::spawn(listen(deliveries, dispatcher.clone(), self.clone()));
         let listener = Listener { dispatcher: dispatcher.clone(), inbox };

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -56,6 +57,7 @@ impl TcpTransport {
     ///
     /// # Errors
     /// As [`listen`](Self::listen).
+    #[boxed]
     pub async fn listen_secured(
         local: Local,
         address: &str,
