@@ -6,6 +6,7 @@
 //! can send but not receive is replaced. Does not contain: any other setting that an operator cannot change
 //! through [`Options`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -79,6 +80,11 @@ pub(crate) type TransferResponse = openraft::raft::TransferLeaderResponse<Consen
 pub(crate) type SnapshotResponse = openraft::raft::SnapshotResponse<Consensus>;
 pub(crate) type RpcError = openraft::errors::RPCError<Consensus>;
 pub(crate) type Metrics = openraft::RaftMetrics<Consensus>;
+
+/// The voters and learners of a membership.
+pub(crate) fn members(membership: &Membership) -> BTreeMap<NodeId, Member> {
+    membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
+}
 
 /// openraft's configuration for these options.
 ///

@@ -46,9 +46,9 @@
 //! * Damage is never mistaken for a torn write. A node that may have lost acknowledged data does not vote
 //!   until it has recovered it from its peers.
 //!
-//! An `async fn` is compiled in the crate that awaits it, and a generic one in the crate that instantiates it.
-//! Public functions therefore return boxed futures, or are thin wrappers around non-generic code, so that
-//! openraft is compiled here only.
+//! An `async fn` is compiled in the crate that awaits it, and a generic one in the crate that instantiates
+//! it. Public functions therefore return boxed futures, or are thin wrappers around non-generic code, so that
+//! openraft's core is compiled here only.
 //!
 //! Does not contain: tasks, HTTP, sled, wall clocks, or any knowledge of what a command means.
 

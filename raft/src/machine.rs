@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::consensus::{
-    Consensus, Entry, LeaderId, LogId, Membership, Payload, Responses, SnapshotMeta, StoredMembership,
+    self, Consensus, Entry, LeaderId, LogId, Membership, Payload, Responses, SnapshotMeta, StoredMembership,
 };
 use crate::failure::{Failure, Latch};
 use crate::identity::Open;
@@ -143,8 +143,7 @@ impl Machine {
     }
 
     fn notify_membership(&self, index: u64, membership: &Membership) {
-        let members: BTreeMap<NodeId, Member> =
-            membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
+        let members = consensus::members(membership);
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         self.progress.disks.lock().extend(members.iter().map(|(id, member)| (*id, member.disk)));
         self.replicated.membership_changed(index, &members, &voters);

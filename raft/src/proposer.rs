@@ -109,7 +109,7 @@ impl Proposer {
         self.propose_up_to(self.options.entry_bytes, command).await
     }
 
-    /// Not boxed, to save an allocation per proposal. Every crate that awaits it compiles it, so it only waits.
+    /// Not boxed, to save an allocation per proposal. Callers compile it, so the work is in `enqueue`.
     pub(crate) async fn propose_up_to(
         &self,
         limit: usize,

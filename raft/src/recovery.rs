@@ -19,7 +19,7 @@ use bytes::Bytes;
 use openraft::storage::RaftLogStorage as _;
 
 use crate::cipher::Cipher;
-use crate::consensus::{Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
+use crate::consensus::{self, Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
 use crate::failure::Latch;
 use crate::identity::{DataDirectory, IdentityError, Open};
 use crate::integrity::{DirectoryVolume, inspect};
@@ -203,7 +203,7 @@ impl SurvivingDisk {
     /// The members, as far as it knows.
     #[must_use]
     pub fn members(&self) -> BTreeMap<NodeId, Member> {
-        self.membership.membership().nodes().map(|(id, member)| (*id, member.clone())).collect()
+        consensus::members(self.membership.membership())
     }
 
     /// The voters among the members.
@@ -226,8 +226,8 @@ impl SurvivingDisk {
             // No disk has ID 0, so any node that returns under this node ID is rejected.
             member.disk = if *id == node { directory.disk() } else { 0 };
         }
-        let alone = members.get_key_value(&node).map(|(id, member)| (*id, member.clone()));
-        let alone: BTreeMap<NodeId, Member> = alone.into_iter().collect();
+        let mut alone = members.clone();
+        alone.retain(|id, _| *id == node);
         let voted = vote.map_or(0, |vote| vote.leader_id.term);
         let leader_id = LeaderId { term: voted.max(last.leader_id.term) + 1, node_id: node };
         if log.get_log_state().await?.last_log_id < Some(last) {

@@ -7,6 +7,7 @@
 //!
 //! Does not contain: wall-clock time, which this crate does not need.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::fmt;
@@ -14,6 +15,7 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
+use futures::FutureExt;
 use openraft::AsyncRuntime;
 use openraft::TokioRuntime as Tokio;
 use rand::rngs::StdRng;
@@ -50,7 +52,18 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Starts a task: on the `LocalSet` around a seeded thread, on tokio's pool elsewhere.
+///
+/// The future is boxed, because tokio's task code is compiled several times for each type of future.
 pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    spawn_unboxed(future.boxed())
+}
+
+/// As [`spawn`], without the extra allocation: for a task that is started for every request.
+pub(crate) fn spawn_unboxed<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -62,7 +75,6 @@ where
 ///
 /// # Errors
 /// The work's error; a panic is also returned as an error.
-#[expect(clippy::disallowed_methods, reason = "this is the adapter for blocking work")]
 pub(crate) async fn blocking<T, W>(work: W) -> io::Result<T>
 where
     T: Send + 'static,
@@ -71,11 +83,18 @@ where
     if seeded() {
         return work();
     }
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(io::Error::other(format!("blocking work ended without a result: {error}"))),
-    }
+    let result = on_blocking_pool(Box::new(move || Box::new(work()))).await?;
+    *result.downcast().expect("the result has the type that the work returns")
 }
+
+/// Takes work and result without their types, so that tokio's task code is compiled once for all of them.
+#[expect(clippy::disallowed_methods, reason = "this is the adapter for blocking work")]
+async fn on_blocking_pool(work: Box<dyn FnOnce() -> AnyResult + Send>) -> io::Result<AnyResult> {
+    let joined = tokio::task::spawn_blocking(work).await;
+    joined.map_err(|error| io::Error::other(format!("blocking work ended without a result: {error}")))
+}
+
+type AnyResult = Box<dyn Any + Send>;
 
 /// The generator that openraft draws its election timeouts from.
 pub struct Entropy;

@@ -4,21 +4,21 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use async_recursion::async_recursion as boxed;
-use openraft::storage::RaftLogStorage;
+use openraft::storage::RaftLogStorage as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::barrier::Barrier;
-use crate::consensus::{self, Consensus};
+use crate::consensus;
 use crate::disk::Disk;
 use crate::failure::{Failure, Latch};
 use crate::group::{Group, Inner, Raft, StartError};
 use crate::identity::{DataDirectory, Open};
 use crate::inbound::Inbound;
 use crate::integrity::{DirectoryVolume, Guard, LiveLog, Note, Prepared, Survey, SyncMark, Volume, prepare};
-use crate::log::{LiveFiles, LogStore, PendingSyncs};
+use crate::log::{LiveFiles, LogBackend, LogStore, PendingSyncs};
 use crate::machine::{Machine, Progress};
-use crate::memory::{MemoryDisk, MemoryLog};
+use crate::memory::MemoryDisk;
 use crate::network::Network;
 use crate::options::Options;
 use crate::proposer::Proposer;
@@ -30,8 +30,8 @@ use crate::supervisor::Supervisor;
 use crate::transport::Transport;
 
 /// A checked and opened disk.
-struct Storage<L> {
-    log: L,
+struct Storage {
+    log: LogBackend,
     live: Arc<dyn LiveLog>,
     volume: Arc<dyn Volume>,
     snapshots: Arc<dyn SnapshotStore>,
@@ -50,7 +50,7 @@ fn open_directory(
     directory: DataDirectory,
     options: &Arc<Options>,
     replicated: &dyn Replicated,
-) -> Result<Storage<LogStore>, Failure> {
+) -> Result<Storage, Failure> {
     let snapshots = FileSnapshots::open(directory.snapshots(), directory.cipher())
         .map_err(|error| Failure::Snapshot { reason: format!("opening the directory: {error}") })?;
     let volume = Arc::new(DirectoryVolume::open(&directory).map_err(|error| opening(&error))?);
@@ -64,6 +64,7 @@ fn open_directory(
     let live = Arc::new(LiveFiles { store: log.clone(), volume: volume.clone(), options: options.clone() });
     let snapshots = Arc::new(snapshots);
     let pending_syncs = log.pending_syncs();
+    let log = LogBackend::Files(log);
     Ok(Storage { log, live, volume, snapshots, prepared, mark, open, latch, pending_syncs })
 }
 
@@ -71,7 +72,7 @@ fn open_memory(
     disk: MemoryDisk,
     transport: &dyn Transport,
     replicated: &dyn Replicated,
-) -> Result<Storage<MemoryLog>, Failure> {
+) -> Result<Storage, Failure> {
     let prepared = prepare(transport.local().node, &disk, &disk.snapshots, || replicated.last_derived())?;
     let snapshots = Arc::new(disk.snapshots.clone());
     let volume = Arc::new(disk);
@@ -81,6 +82,7 @@ fn open_memory(
     let live = Arc::new(log.clone());
     let open = Open::new(None);
     let pending_syncs = PendingSyncs::default();
+    let log = LogBackend::Memory(log);
     Ok(Storage { log, live, volume, snapshots, prepared, mark, open, latch, pending_syncs })
 }
 
@@ -124,24 +126,21 @@ impl Group {
             return Err(StartError::Mismatch { what: "data directory", found, wanted });
         }
         let options = Arc::new(options);
-        match disk {
+        let storage = match disk {
             Disk::Directory(directory) => {
                 let given = options.clone();
                 let application = replicated.clone();
                 let opened = runtime::blocking(move || Ok(open_directory(directory, &given, &*application)));
-                let storage = opened.await.map_err(|error| opening(&error))??;
-                Self::start_on(options, storage, replicated, transport).await
+                opened.await.map_err(|error| opening(&error))??
             }
-            Disk::Memory(disk) => {
-                let storage = open_memory(disk, &*transport, &*replicated)?;
-                Self::start_on(options, storage, replicated, transport).await
-            }
-        }
+            Disk::Memory(disk) => open_memory(disk, &*transport, &*replicated)?,
+        };
+        Self::start_on_storage(options, storage, replicated, transport).await
     }
 
-    async fn start_on<L: RaftLogStorage<Consensus>>(
+    async fn start_on_storage(
         options: Arc<Options>,
-        storage: Storage<L>,
+        storage: Storage,
         replicated: Arc<dyn Replicated>,
         transport: Arc<dyn Transport>,
     ) -> Result<Self, StartError> {

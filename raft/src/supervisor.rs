@@ -5,7 +5,6 @@
 //! with a message for the operator, and the rest of the group stops too. Does not contain: restarting a core.
 //! The process must exit and restart from its disk.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver;
@@ -15,7 +14,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::change::{is_joint, leave_joint_change};
-use crate::consensus::{Consensus, LogId};
+use crate::consensus::{self, Consensus, LogId};
 use crate::failure::{Failure, Latch};
 use crate::group::Raft;
 use crate::machine::Progress;
@@ -61,8 +60,7 @@ impl Supervisor {
         let mut metrics = self.raft.server_metrics();
         loop {
             let now = metrics.borrow_watched().clone();
-            let members: BTreeMap<_, _> =
-                now.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect();
+            let members = consensus::members(now.membership_config.membership());
             self.transport.learn(self.options.group, &members);
             // A leader without peers has no heartbeats to send and no elections to hold; ticks would be most
             // of what it does at rest.

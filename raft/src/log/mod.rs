@@ -8,6 +8,7 @@
 //! Memory: entries of the file being written stay in memory, so [`Options::log_file_bytes`] plus
 //! [`Options::log_cache_bytes`] bound the cache. Does not contain: the state machine and snapshots.
 
+mod backend;
 mod live;
 mod pending_syncs;
 mod purged;
@@ -37,6 +38,7 @@ use crate::limits::{APPEND_BYTES_TARGET, READ_ENTRIES_MAX};
 use crate::options::Options;
 use record::{LogId, Payload, Records, Vote};
 
+pub(crate) use backend::LogBackend;
 pub(crate) use live::LiveFiles;
 pub(crate) use pending_syncs::PendingSyncs;
 pub(crate) use record::payload_bytes;

@@ -170,7 +170,7 @@ async fn read_requests<R: AsyncRead + Unpin>(
             let _ = responses.send(reply(request.id, result)).await;
             drop(permit);
         };
-        runtime::spawn(finish);
+        runtime::spawn_unboxed(finish);
     }
     Ok(())
 }
