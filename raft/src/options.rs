@@ -60,9 +60,6 @@ pub struct Options {
     pub promote_lag: u64,
     /// The interval between liveness probes of the core.
     pub probe: Duration,
-    /// Whether a restarted leader resumes its old term: a bug in openraft's defaults.
-    #[cfg(feature = "planted")]
-    pub leader_restore: bool,
 }
 
 impl Options {
@@ -93,8 +90,6 @@ impl Options {
             change_timeout: Duration::from_secs(10),
             promote_lag: 1_000,
             probe: Duration::from_millis(250),
-            #[cfg(feature = "planted")]
-            leader_restore: false,
         }
     }
 

@@ -114,11 +114,6 @@ fn blocks_that_are_lost_at_a_purge_are_found() {
 }
 
 #[test]
-fn a_leader_that_restarts_in_its_old_term_is_found() {
-    check_found(Plant::LeaderRestore, Profile::Storm, 2, &["agreement"]);
-}
-
-#[test]
 fn a_leader_with_a_wild_clock_is_found() {
     check_found(Plant::Program(Bug::WildClock), Profile::Clock, 2, &["early", "late", "convergence", "lost"]);
 }
