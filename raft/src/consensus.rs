@@ -1,10 +1,9 @@
 //! The openraft type configuration, and the settings that safety depends on.
 //!
-//! Invariants: a restarted leader never resumes its old term (`enable_leader_restore` is off, which
-//! [`configuration`] asserts); pre-vote is on. With openraft's defaults the logs of two nodes can silently
-//! diverge. A leader without responses from a majority periodically pauses its heartbeats, so a leader that
-//! can send but not receive is replaced. Does not contain: any other setting that an operator cannot change
-//! through [`Options`].
+//! Invariants: every election of a restarted leader is subject to `integrity` and to a pre-vote, which
+//! [`configuration`] asserts. A leader without responses from a majority periodically stops sending, so a
+//! leader that can send but not receive is replaced. Does not contain: any other setting that an operator
+//! cannot change through [`Options`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::member::{Member, NodeId};
 use crate::options::{Options, OptionsError};
 use crate::runtime::Runtime;
+use crate::snapshot::Handle;
 
 /// The commands of one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,8 @@ impl openraft::RaftTypeConfig for Consensus {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<NodeId, Member>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -66,13 +68,13 @@ impl openraft::RaftTypeConfig for Consensus {
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Commands, NodeId, Member>;
-pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
-pub(crate) type Membership = openraft::Membership<NodeId, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Commands, Membership>;
+pub(crate) type Entry = openraft::impls::Entry<LeaderId, Payload>;
+pub(crate) type Membership = openraft::impls::Membership<NodeId, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<Consensus>;
-pub(crate) type AppendResponse = openraft::raft::AppendEntriesResponse<Consensus>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<Consensus>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<Consensus>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<Consensus>;
 pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<Consensus>;
@@ -80,6 +82,8 @@ pub(crate) type TransferResponse = openraft::raft::TransferLeaderResponse<Consen
 pub(crate) type SnapshotResponse = openraft::raft::SnapshotResponse<Consensus>;
 pub(crate) type RpcError = openraft::errors::RPCError<Consensus>;
 pub(crate) type Metrics = openraft::RaftMetrics<Consensus>;
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<Consensus>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, Handle>;
 
 /// The voters and learners of a membership.
 pub(crate) fn members(membership: &Membership) -> BTreeMap<NodeId, Member> {
@@ -110,14 +114,15 @@ pub(crate) fn configuration(options: &Options) -> Result<openraft::Config, Optio
         enable_pre_vote: Some(true),
         // The minimum that openraft accepts: one lease expiry plus one election.
         quorum_loss_probe_interval: Some(2 * milliseconds(options.election_max)),
+        // It starts an election at startup even while `integrity` has disabled elections.
         enable_leader_restore: Some(false),
         // A follower that lost entries gets them again. It does not vote meanwhile, see `integrity`.
         allow_log_reversion: Some(true),
-        backoff: "20ms 40ms ...500ms".to_owned(),
+        backoff: Some("20ms 40ms ...500ms".to_owned()),
         ..openraft::Config::default()
     };
     let config = config.validate().map_err(|error| OptionsError::Refused { reason: error.to_string() })?;
-    assert_eq!(config.enable_leader_restore, Some(false), "a restarted leader would write a term twice");
+    assert_eq!(config.enable_leader_restore, Some(false), "a leader that lost data would campaign");
     assert_eq!(config.enable_pre_vote, Some(true), "a returning node would depose a healthy leader");
     Ok(config)
 }

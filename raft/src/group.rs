@@ -306,7 +306,10 @@ impl Group {
         match self.inner.raft.initialize(members).await {
             Ok(()) => Ok(()),
             Err(RaftError::APIError(RaftInitializeError::NotAllowed(_))) => Err(InitializeError::NotPristine),
-            Err(RaftError::APIError(RaftInitializeError::NotInMembers(_))) => Err(InitializeError::NotListed),
+            // Every member becomes a voter, so only an empty map is invalid.
+            Err(RaftError::APIError(
+                RaftInitializeError::NotInMembers(_) | RaftInitializeError::InvalidMembership(_),
+            )) => Err(InitializeError::NotListed),
             Err(RaftError::Fatal(fatal)) => Err(InitializeError::Stopped { reason: fatal.to_string() }),
         }
     }

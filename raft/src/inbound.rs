@@ -12,11 +12,10 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 
-use crate::consensus::{AppendRequest, SnapshotResponse, Vote, VoteResponse};
+use crate::consensus::{AppendRequest, Snapshot, SnapshotResponse, Vote, VoteResponse};
 use crate::failure::Latch;
 use crate::group::{Inner, Raft};
 use crate::integrity::Guard;
@@ -104,11 +103,13 @@ impl Inbound {
         match request {
             Request::Append(append) => self.append(append),
             Request::Vote(vote) => async move {
-                raft.vote(vote.into()).await.map(Response::Vote).map_err(|error| error.to_string())
+                let request = vote.for_voter(own_vote(&raft));
+                raft.vote(request).await.map(Response::Vote).map_err(|error| error.to_string())
             }
             .boxed(),
             Request::PreVote(vote) => async move {
-                raft.pre_vote(vote.into()).await.map(Response::Vote).map_err(|error| error.to_string())
+                let request = vote.for_voter(own_vote(&raft));
+                raft.pre_vote(request).await.map(Response::Vote).map_err(|error| error.to_string())
             }
             .boxed(),
             Request::Transfer(transfer) => async move {
@@ -170,6 +171,11 @@ impl Inbound {
     }
 }
 
+/// This node's last synced vote. Asking the core instead would let later requests overtake this one.
+fn own_vote(raft: &Raft) -> Vote {
+    raft.metrics().borrow_watched().vote
+}
+
 async fn chunk(
     receiving: &Mutex<BTreeMap<NodeId, Receiving>>,
     from: NodeId,
@@ -219,7 +225,7 @@ async fn install(
     let unpublished = synced.map_err(|error| snapshot_failed(&latch, error.into()).to_string())?;
     let checked = runtime::blocking(move || Ok(check(unpublished))).await;
     let snapshot = checked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    let own = raft.metrics().borrow_watched().vote;
+    let own = own_vote(&raft);
     if own > vote {
         return Ok(Response::SnapshotInstalled(SnapshotResponse::new(own)));
     }
@@ -227,10 +233,8 @@ async fn install(
     installed.map(Response::SnapshotInstalled).map_err(|error| error.to_string())
 }
 
-type Received = Snapshot<crate::consensus::LeaderId, NodeId, crate::member::Member, Handle>;
-
 /// Reads a received snapshot back, all of it.
-fn check(unpublished: Box<dyn Unpublished>) -> Result<Received, SnapshotError> {
+fn check(unpublished: Box<dyn Unpublished>) -> Result<Snapshot, SnapshotError> {
     let mut reader = Reader::new("as received", unpublished.open()?)?;
     let meta = reader.head().meta.clone();
     io::copy(&mut reader, &mut io::sink())?;

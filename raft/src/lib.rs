@@ -23,7 +23,7 @@
 //! | `machine`, `replicated`, `snapshot` | the application interface |
 //! | `disk`, `log`, `memory`, `cipher` | storage of entries and votes: on disk, optionally encrypted, or in memory with fault injection |
 //! | `network`, `inbound`, `wire`, `transport` | peer communication |
-//! | `supervisor`, `failure` | fatal errors |
+//! | `supervisor`, `server_watch`, `failure` | watching the core, fatal errors |
 //! | `consensus`, `options`, `limits`, `codec`, `runtime` | configuration, limits, serialization, time and randomness |
 //! | `layouts` | tests of the released bytes of every serialized openraft type |
 //!
@@ -84,6 +84,7 @@ mod released;
 mod replicated;
 mod rewriting;
 pub mod runtime;
+mod server_watch;
 mod snapshot;
 mod start;
 mod status;

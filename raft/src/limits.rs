@@ -15,7 +15,7 @@ pub const ENTRY_COMMANDS_MAX: usize = 8_192;
 /// Entries in one append request stop at this many bytes; a single entry may pass it.
 pub(crate) const APPEND_BYTES_TARGET: u64 = MIB as u64;
 
-/// Entries that one read of the log holds in memory at once while it streams.
+/// Entries that a stream reads from the log at once, while it holds the log's lock.
 pub(crate) const READ_ENTRIES_MAX: u64 = 64;
 
 /// Append requests in flight to one peer.

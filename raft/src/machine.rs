@@ -12,17 +12,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
+use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::consensus::{
-    self, Consensus, Entry, LeaderId, LogId, Membership, Payload, Responses, SnapshotMeta, StoredMembership,
+    self, Consensus, Entry, LeaderId, LogId, Membership, Payload, Responses, Snapshot, SnapshotMeta,
+    StoredMembership,
 };
 use crate::failure::{Failure, Latch};
 use crate::identity::Open;
 use crate::log::payload_bytes;
-use crate::member::{Member, NodeId};
+use crate::member::NodeId;
 use crate::options::Options;
 use crate::replicated::{CommittedEntry, Frozen, Replicated};
 use crate::runtime;
@@ -238,9 +239,7 @@ impl RaftStateMachine<Consensus> for Machine {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> io::Result<Option<Snapshot<LeaderId, NodeId, Member, Handle>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = self.snapshots.clone();
         let read = runtime::blocking(move || Ok(current(&snapshots)));
         let found = read.await.map_err(SnapshotError::Storage).and_then(|found| found);
@@ -377,7 +376,7 @@ pub(crate) struct Builder {
 impl RaftSnapshotBuilder<Consensus> for Builder {
     type SnapshotData = Handle;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot<LeaderId, NodeId, Member, Handle>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let Some(frozen) = self.frozen.get_mut().take() else {
             return Err(io::Error::other("a snapshot is built once"));
         };

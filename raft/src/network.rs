@@ -1,10 +1,11 @@
 //! openraft's RPC client, on top of the transport.
 //!
-//! Invariants: appends are pipelined and their responses are returned in order; each timeout starts when the
-//! request is sent, not when it is first awaited, because openraft pauses inside the request stream; when the
-//! request stream ends, the response stream ends without an error; a snapshot transfer stops as soon as
-//! openraft cancels it, because a late retry under an old vote would crash the receiver. Does not contain:
-//! the server side, see `inbound`.
+//! Invariants: appends are pipelined and their responses are returned in order; every request has a timeout,
+//! because openraft waits for a response without limit; each timeout starts when the request is sent, not
+//! when it is first awaited, because openraft pauses inside the request stream; when the request stream ends,
+//! the response stream ends without an error; a snapshot transfer stops as soon as openraft cancels it,
+//! because a late retry under an old vote would crash the receiver. Does not contain: the server side, see
+//! `inbound`.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -17,11 +18,11 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
-use openraft::raft::StreamAppendResult;
-use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{
-    AppendRequest, AppendResponse, Consensus, LeaderId, LogId, RpcError, SnapshotResponse, TransferRequest,
+    AppendRequest, AppendResult, Consensus, LogId, RpcError, Snapshot, SnapshotResponse, TransferRequest,
     TransferResponse, Vote, VoteRequest, VoteResponse,
 };
 use crate::group::Inner;
@@ -41,6 +42,8 @@ pub(crate) struct Network {
     pub(crate) transport: Arc<dyn Transport>,
     /// The group, once it runs.
     pub(crate) group: Arc<OnceLock<Weak<Inner>>>,
+    /// Cancelled when the group stops.
+    pub(crate) stop: CancellationToken,
 }
 
 impl Network {
@@ -104,6 +107,28 @@ impl Client {
         RPCError::Network(NetworkError::from_string(reason))
     }
 
+    fn send_append(&self, request: AppendRequest, timeout: Duration) -> PendingAppend {
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let response = self.send(self.appends, &Request::Append(request), timeout);
+        PendingAppend { previous, last, response }
+    }
+
+    fn append_result(
+        &self,
+        response: Result<Response, TransportError>,
+        previous: Option<LogId>,
+        last: Option<LogId>,
+    ) -> Result<AppendResult, RpcError> {
+        match response {
+            Ok(Response::Append(response)) => {
+                response.into_result(previous, last).ok_or_else(|| self.unexpected())
+            }
+            Ok(_) => Err(self.unexpected()),
+            Err(error) => Err(self.error(RPCTypes::AppendEntries, &error)),
+        }
+    }
+
     fn append_timeout(&self, option: &RPCOption) -> Duration {
         match self.appends {
             Lane::Control => option.hard_ttl(),
@@ -123,6 +148,7 @@ struct PendingAppend {
 enum PipelineEvent {
     Responded(Result<Response, TransportError>),
     Requested(Option<AppendRequest>),
+    Stopped,
 }
 
 /// The state of one stream of appends.
@@ -137,14 +163,11 @@ struct Pipeline<'a, S> {
 
 impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<'_, S> {
     fn send(&mut self, request: AppendRequest) {
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let response = self.client.send(self.client.appends, &Request::Append(request), self.timeout);
-        self.sent.push_back(PendingAppend { previous, last, response });
+        self.sent.push_back(self.client.send_append(request, self.timeout));
     }
 
     /// Sends incoming requests until the oldest pending one gets its response; `None` at the end.
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<Consensus>, RpcError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         if self.failed {
             return None;
         }
@@ -171,37 +194,27 @@ impl<S: Stream<Item = AppendRequest> + Unpin> Pipeline<'_, S> {
                 biased;
                 response = response => PipelineEvent::Responded(response),
                 request = request => PipelineEvent::Requested(request),
+                () = self.client.network.stop.cancelled() => PipelineEvent::Stopped,
             };
             match turn {
                 PipelineEvent::Responded(response) => {
                     let PendingAppend { previous, last, .. } = self.sent.pop_front()?;
-                    return Some(self.result(response, previous, last));
+                    let result = self.client.append_result(response, previous, last);
+                    self.failed = !matches!(result, Ok(Ok(_)));
+                    return Some(result);
                 }
                 PipelineEvent::Requested(Some(request)) => self.send(request),
                 PipelineEvent::Requested(None) => self.input = None,
+                // openraft keeps the log open until this stream ends, so a silent peer would delay a
+                // shutdown by the append timeout.
+                PipelineEvent::Stopped => {
+                    self.failed = true;
+                    return Some(Err(RPCError::Unreachable(Unreachable::from_string(
+                        "this node is stopping",
+                    ))));
+                }
             }
         }
-    }
-
-    fn result(
-        &mut self,
-        response: Result<Response, TransportError>,
-        previous: Option<LogId>,
-        last: Option<LogId>,
-    ) -> Result<StreamAppendResult<Consensus>, RpcError> {
-        let result = match response {
-            // Nothing precedes the first entry, so nothing can conflict with it.
-            Ok(Response::Append(wire::AppendResponse::Conflict)) if previous.is_none() => {
-                Err(self.client.unexpected())
-            }
-            Ok(Response::Append(response)) => {
-                Ok(AppendResponse::from(response).into_stream_result(previous, last))
-            }
-            Ok(_) => Err(self.client.unexpected()),
-            Err(error) => Err(self.client.error(RPCTypes::AppendEntries, &error)),
-        };
-        self.failed = !matches!(result, Ok(Ok(_)));
-        result
     }
 }
 
@@ -212,19 +225,16 @@ impl RaftNetworkV2<Consensus> for Client {
         &mut self,
         rpc: AppendRequest,
         option: RPCOption,
-    ) -> Result<AppendResponse, RpcError> {
-        match self.send(self.appends, &Request::Append(rpc), self.append_timeout(&option)).await {
-            Ok(Response::Append(response)) => Ok(response.into()),
-            Ok(_) => Err(self.unexpected()),
-            Err(error) => Err(self.error(RPCTypes::AppendEntries, &error)),
-        }
+    ) -> Result<AppendResult, RpcError> {
+        let PendingAppend { previous, last, response } = self.send_append(rpc, self.append_timeout(&option));
+        self.append_result(response.await, previous, last)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Consensus>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
@@ -257,7 +267,7 @@ impl RaftNetworkV2<Consensus> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<LeaderId, NodeId, Member, Handle>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError<Consensus>> {

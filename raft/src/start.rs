@@ -156,11 +156,17 @@ impl Group {
         let application = Arc::downgrade(&replicated);
         let machine = Machine::new(replicated, snapshots.clone(), progress.clone(), latch.clone(), open);
         let group = Arc::new(OnceLock::new());
-        let network =
-            Network { local, options: options.clone(), transport: transport.clone(), group: group.clone() };
-        let raft = Raft::build(local, config, network, log, machine).await.map_err(|fatal| {
-            latch.fail(Failure::Core { reason: fatal.to_string() });
-            latch.get().unwrap_or(Failure::Core { reason: fatal.to_string() })
+        let stop = CancellationToken::new();
+        let network = Network {
+            local,
+            options: options.clone(),
+            transport: transport.clone(),
+            group: group.clone(),
+            stop: stop.clone(),
+        };
+        let raft = Raft::build(local, config, network, log, machine).await.map_err(|error| {
+            latch.fail(Failure::Core { reason: error.to_string() });
+            latch.get().unwrap_or(Failure::Core { reason: error.to_string() })
         })?;
         let guard = Guard::new(local, raft.clone(), prepared, mark);
         raft.run();
@@ -183,7 +189,7 @@ impl Group {
             log: Arc::downgrade(&live),
             scrubbing: tokio::sync::Mutex::default(),
             leadership: watched,
-            stop: CancellationToken::new(),
+            stop,
             pending_syncs,
             open: watched_storage,
         });

@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
 
 use crate::change::{lag, silent, voters};
-use crate::consensus::Metrics;
+use crate::consensus::{Metrics, ServerMetrics};
 use crate::group::Group;
 use crate::member::{Member, NodeId};
 
@@ -116,9 +116,7 @@ impl Group {
     }
 }
 
-pub(crate) fn leadership(
-    metrics: &openraft::metrics::RaftServerMetrics<crate::consensus::Consensus>,
-) -> Leadership {
+pub(crate) fn leadership(metrics: &ServerMetrics) -> Leadership {
     let leading = metrics.state.is_leader() && metrics.current_leader == Some(metrics.id);
     Leadership { leader: metrics.current_leader, term: metrics.vote.leader_id.term, leading }
 }

@@ -20,6 +20,7 @@ use crate::group::Raft;
 use crate::machine::Progress;
 use crate::options::Options;
 use crate::runtime::{self, Instant};
+use crate::server_watch::ServerWatch;
 use crate::status::{self, Leadership};
 use crate::transport::Transport;
 
@@ -57,17 +58,17 @@ impl Supervisor {
 
     /// Publishes leadership and membership changes until the core ends.
     async fn watch(&self) {
-        let mut metrics = self.raft.server_metrics();
+        let mut server = ServerWatch::new(&self.raft);
         loop {
-            let now = metrics.borrow_watched().clone();
+            let now = server.seen();
             let members = consensus::members(now.membership_config.membership());
             self.transport.learn(self.options.group, &members);
-            // A leader without peers has no heartbeats to send and no elections to hold; ticks would be most
-            // of what it does at rest.
+            // A leader without peers has no heartbeats to send; their timer would be most of what it does at
+            // rest.
             self.raft.runtime_config().tick(!(now.state.is_leader() && members.len() == 1));
-            let leadership = status::leadership(&now);
+            let leadership = status::leadership(now);
             self.leadership.send_if_modified(|held| std::mem::replace(held, leadership) != leadership);
-            if metrics.changed().await.is_err() {
+            if server.changed().await.is_err() {
                 self.core_ended("its metrics channel closed");
                 return;
             }

@@ -5,12 +5,14 @@
 //! delivery (`transport`) or handling (`inbound`).
 
 use bytes::Bytes;
+use openraft::raft::AppendError;
 use serde::{Deserialize, Serialize};
 
 use crate::change::{Change, ChangeError};
 use crate::codec::{self, CodecError, Record};
 use crate::consensus::{
-    self, AppendRequest, LogId, SnapshotResponse, TransferRequest, TransferResponse, Vote, VoteResponse,
+    self, AppendRequest, AppendResult, LogId, SnapshotResponse, TransferRequest, TransferResponse, Vote,
+    VoteResponse,
 };
 use crate::integrity::Report;
 use crate::member::NodeId;
@@ -69,15 +71,20 @@ pub(crate) struct VoteRequest {
 
 impl From<consensus::VoteRequest> for VoteRequest {
     fn from(request: consensus::VoteRequest) -> Self {
-        let consensus::VoteRequest { vote, last_log_id, leadership_transfer } = request;
-        Self { vote, last_log_id, leadership_transfer }
+        let consensus::VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        Self { vote, last_log_id, leadership_transfer: leadership_transfer_from.is_some() }
     }
 }
 
-impl From<VoteRequest> for consensus::VoteRequest {
-    fn from(request: VoteRequest) -> Self {
-        let VoteRequest { vote, last_log_id, leadership_transfer } = request;
-        Self { vote, last_log_id, leadership_transfer }
+impl VoteRequest {
+    /// The request for the core of a voter whose vote is `own`.
+    ///
+    /// The core skips its lease only for a transfer that names its own vote, and the message names none. A
+    /// delayed request can therefore depose a later leader. That is safe, because no read relies on a lease.
+    pub(crate) fn for_voter(self, own: Vote) -> consensus::VoteRequest {
+        let Self { vote, last_log_id, leadership_transfer } = self;
+        let leadership_transfer_from = leadership_transfer.then_some(own);
+        consensus::VoteRequest { vote, last_log_id, leadership_transfer_from }
     }
 }
 
@@ -92,25 +99,29 @@ pub(crate) enum AppendResponse {
     HigherVote(Vote),
 }
 
-impl From<consensus::AppendResponse> for AppendResponse {
-    fn from(response: consensus::AppendResponse) -> Self {
-        match response {
-            consensus::AppendResponse::Success => Self::Success,
-            consensus::AppendResponse::PartialSuccess(last) => Self::PartialSuccess(last),
-            consensus::AppendResponse::Conflict => Self::Conflict,
-            consensus::AppendResponse::HigherVote(vote) => Self::HigherVote(vote),
+impl From<AppendResult> for AppendResponse {
+    fn from(result: AppendResult) -> Self {
+        match result {
+            // The core accepts all entries of a request or none.
+            Ok(_) => Self::Success,
+            // Without the hint, the leader finds the last common entry by bisection.
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
         }
     }
 }
 
-impl From<AppendResponse> for consensus::AppendResponse {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(last) => Self::PartialSuccess(last),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote),
-        }
+impl AppendResponse {
+    /// The result of a request whose entries follow `previous` and end at `last`.
+    ///
+    /// `None` for a conflict without `previous`: nothing precedes the first entry, so nothing can conflict.
+    pub(crate) fn into_result(self, previous: Option<LogId>, last: Option<LogId>) -> Option<AppendResult> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(accepted) => Ok(accepted),
+            Self::Conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
     }
 }
 

@@ -24,6 +24,7 @@ use crate::failure::{Failure, Latch};
 use crate::member::NodeId;
 use crate::options::Options;
 use crate::runtime::{self, Instant};
+use crate::server_watch::ServerWatch;
 use crate::transport::{Lane, Peer, Transport};
 use crate::wire::{self, Request, Response};
 
@@ -60,7 +61,7 @@ impl Survey {
     pub(crate) async fn run(self) {
         let cautious_until = runtime::now() + self.options.election_max * CAUTIOUS_TIMEOUTS;
         let mut progress = Progress::default();
-        let mut server = self.guard.raft.server_metrics();
+        let mut server = ServerWatch::new(&self.guard.raft);
         while let Some(is_settled) = self.round(&mut progress, cautious_until).await {
             let pause = if is_settled { INTERVAL } else { self.options.election_min / 2 };
             tokio::select! {

@@ -14,5 +14,6 @@ mod membership;
 mod proposals;
 mod recovery;
 mod refusals;
+mod shutdown;
 mod simulated;
 mod storage;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use escapement_raft::{Address, Lane, MemoryNetwork, Message, MessageFate, NetworkFaults};
+use escapement_raft::{Address, Lane, MemoryNetwork, Message, MessageFate, NetworkFaults, Options};
 use futures::future::join_all;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
@@ -56,7 +56,7 @@ fn minutes_pass_in_seconds_on_one_seeded_thread() {
 
 /// Drops the messages to one node, but not those from it.
 #[derive(Default)]
-struct DropInbound(AtomicU64);
+pub(crate) struct DropInbound(pub(crate) AtomicU64);
 
 impl NetworkFaults for DropInbound {
     fn passage(&self, _from: u64, to: u64, _lane: Lane, _message: Message) -> MessageFate {
@@ -163,10 +163,12 @@ fn the_next_leader_completes_an_interrupted_membership_change() {
         }
         cluster.network.isolate(leader as u64 + 1, [1, 2, 3, 4]);
         promotion.abort();
+        // The joint membership lets the promoted node win the election too.
+        let candidates: Vec<usize> = (0..4).filter(|at| *at != leader).collect();
         let finished = async {
             loop {
                 sleep(Duration::from_millis(50)).await;
-                let next = cluster.leader(&others);
+                let next = cluster.leader(&candidates);
                 if next.is_some_and(|next| !cluster.nodes[next].0.status().changing) {
                     break cluster.nodes[next.unwrap()].0.status();
                 }
@@ -200,5 +202,85 @@ fn a_sole_member_reads_by_itself_until_it_has_a_peer() {
         assert_eq!(second.leadership().borrow().term, term, "heartbeats keep the peer from an election");
         cluster.network.isolate(1, [2]);
         assert!(group.read_barrier().await.is_err(), "one of two is no majority");
+    });
+}
+
+/// Counts the requests that one node sends.
+#[derive(Default)]
+struct CountRequests {
+    from: AtomicU64,
+    count: AtomicU64,
+}
+
+impl NetworkFaults for CountRequests {
+    fn passage(&self, from: u64, _to: u64, _lane: Lane, message: Message) -> MessageFate {
+        if from == self.from.load(Ordering::Relaxed) && message == Message::Request {
+            self.count.fetch_add(1, Ordering::Relaxed);
+        }
+        MessageFate::After(Duration::ZERO)
+    }
+}
+
+#[test]
+fn a_follower_reports_once_a_second_and_not_at_every_heartbeat() {
+    simulate(3, async {
+        let requests = Arc::new(CountRequests::default());
+        let cluster = InMemory::form_on(MemoryNetwork::with_faults(requests.clone())).await;
+        cluster.propose(&[0, 1, 2], "before").await;
+        // A node reports more often just after its start.
+        sleep(Duration::from_secs(10)).await;
+        let follower = (cluster.leader(&[0, 1, 2]).expect("it has committed") + 1) % 3;
+        requests.from.store(follower as u64 + 1, Ordering::Relaxed);
+        sleep(Duration::from_secs(10)).await;
+        let count = requests.count.load(Ordering::Relaxed);
+        assert!((18..=22).contains(&count), "{count} requests to two peers in ten seconds");
+    });
+}
+
+/// With the third node cut off, the successor needs the vote of the leader, whose lease is still valid.
+#[test]
+fn a_leader_votes_for_its_successor_without_waiting_for_its_lease() {
+    simulate(3, async {
+        let cluster = InMemory::form().await;
+        cluster.propose(&[0, 1, 2], "before").await;
+        let leader = cluster.leader(&[0, 1, 2]).expect("it has committed");
+        let successor = (leader + 1) % 3;
+        let third = (leader + 2) % 3;
+        cluster.network.isolate(third as u64 + 1, [1, 2, 3]);
+        let transfer = cluster.nodes[leader].0.transfer_leadership(Some(successor as u64 + 1));
+        tokio::time::timeout(options().election_min, transfer).await.expect("no timeout expired").unwrap();
+        assert_eq!(cluster.leader(&[0, 1, 2]), Some(successor));
+    });
+}
+
+/// Delays only the messages of snapshot transfers.
+struct SlowSnapshots(Duration);
+
+impl NetworkFaults for SlowSnapshots {
+    fn passage(&self, _from: u64, _to: u64, lane: Lane, _message: Message) -> MessageFate {
+        MessageFate::After(if lane == Lane::Snapshot { self.0 } else { Duration::ZERO })
+    }
+}
+
+/// A leader without a quorum aborts its snapshot transfers, so the receiver's heartbeats must count.
+#[test]
+fn a_slow_snapshot_reaches_a_follower_that_the_majority_needs() {
+    simulate(3, async {
+        let network = MemoryNetwork::with_faults(Arc::new(SlowSnapshots(options().election_max * 4)));
+        let options = Options { snapshot_entries: 10, log_entries_kept: 2, ..options() };
+        let cluster = InMemory::form_with(network, options).await;
+        cluster.propose(&[0, 1, 2], "before").await;
+        let leader = cluster.leader(&[0, 1, 2]).expect("it has committed");
+        let behind = (leader + 1) % 3;
+        let third = (leader + 2) % 3;
+        cluster.network.isolate(behind as u64 + 1, [1, 2, 3]);
+        for nth in 0..50 {
+            cluster.propose(&[leader], &nth.to_string()).await;
+        }
+        eventually("the log is purged", || cluster.nodes[leader].0.status().purged > Some(20)).await;
+        cluster.network.heal();
+        cluster.network.isolate(third as u64 + 1, [1, 2, 3]);
+        eventually("it has caught up", || cluster.nodes[behind].1.contains("49")).await;
+        cluster.propose(&[leader, behind], "after").await;
     });
 }
