@@ -60,6 +60,9 @@ pub struct Options {
     pub promote_lag: u64,
     /// The interval between liveness probes of the core.
     pub probe: Duration,
+    /// Whether a restarted leader campaigns at once even if it has lost data, which is openraft's default.
+    #[cfg(feature = "planted")]
+    pub leader_restore: bool,
 }
 
 impl Options {
@@ -90,6 +93,8 @@ impl Options {
             change_timeout: Duration::from_secs(10),
             promote_lag: 1_000,
             probe: Duration::from_millis(250),
+            #[cfg(feature = "planted")]
+            leader_restore: false,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Bugs that can be planted on purpose, to verify that the checker finds them.
 //!
 //! They exist only with the feature `planted`. Most are switches in the code that they break (see `planted`
-//! in the domain). Some are in the disk.
+//! in the domain). Some are in the disk, and one is an openraft default.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,13 +19,15 @@ pub enum Plant {
     ForgottenVotes,
     /// A node keeps running after a failed sync.
     IgnoredSync,
+    /// A restarted leader campaigns at once even if it has lost data, which is openraft's default.
+    LeaderRestore,
     /// A node treats damage to its log as a torn write.
     IgnoredDamage,
 }
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 43] = [
+    pub const ALL: [(&str, Self); 44] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -37,6 +39,7 @@ impl Plant {
         ("hash-order", Self::Program(Bug::HashOrder)),
         ("forgotten-command", Self::Program(Bug::ForgottenCommand)),
         ("lost-blocks", Self::Program(Bug::LostBlocks)),
+        ("leader-restore", Self::LeaderRestore),
         ("wild-clock", Self::Program(Bug::WildClock)),
         ("forgotten-step", Self::Program(Bug::ForgottenStep)),
         ("unlimited-losses", Self::Program(Bug::UnlimitedLosses)),
@@ -129,6 +132,12 @@ impl Planted {
         disk.plant(bug);
     }
 
+    /// Enables the bug in the Raft options.
+    #[cfg(feature = "planted")]
+    pub(crate) fn plant_in_options(self, options: &mut escapement_raft::Options) {
+        options.leader_restore = self.0 == Some(Plant::LeaderRestore);
+    }
+
     /// Does nothing in a build that has no bugs.
     #[cfg(not(feature = "planted"))]
     pub(crate) fn plant(self) {}
@@ -136,4 +145,8 @@ impl Planted {
     /// Does nothing in a build that has no bugs.
     #[cfg(not(feature = "planted"))]
     pub(crate) fn plant_in_disk(self, _: &escapement_raft::MemoryDisk) {}
+
+    /// Does nothing in a build that has no bugs.
+    #[cfg(not(feature = "planted"))]
+    pub(crate) fn plant_in_options(self, _: &mut escapement_raft::Options) {}
 }

@@ -143,7 +143,8 @@ impl Host {
         let (disk, slots) = context.draw(|rng| (rng.bits(), rng.pick(&[2, 6, 20])));
         let log = MemoryDisk::new();
         world.planted.plant_in_disk(&log);
-        let options = Options { snapshot_entries, log_entries_kept, ..Options::new(world.name()) };
+        let mut options = Options { snapshot_entries, log_entries_kept, ..Options::new(world.name()) };
+        world.planted.plant_in_options(&mut options);
         let this = Self {
             id,
             disk,
