@@ -47,6 +47,11 @@ pub mod backup {
     };
 }
 
+/// `escapement::bench` of release 0.1.0.
+pub mod bench {
+    pub use escapement_bench::BenchCommand;
+}
+
 /// `escapement::executor` of release 0.1.0.
 pub mod executor {
     pub use escapement_executor::{

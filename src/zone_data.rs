@@ -170,15 +170,6 @@ pub fn version_of(directory: &Path) -> Option<String> {
     version_in("tzdata.zi", "# version ").or_else(|| version_in("+VERSION", ""))
 }
 
-/// The display name of a source. The API reports the original values, which clients may compare.
-pub(crate) fn source_label(source: &str) -> &str {
-    match source {
-        "the program" => "built-in",
-        "the system" => "system",
-        directory => directory,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

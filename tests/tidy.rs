@@ -131,6 +131,9 @@ fn the_raft_crate_does_not_depend_on_the_domain() {
 #[test]
 fn no_layer_depends_on_what_it_must_not_contain() {
     check_absent("escapement-simulator", &["escapement", "escapement-http", "actix-web"]);
+    for client in ["escapement-cli", "escapement-agent", "escapement-bench"] {
+        check_absent(client, &["escapement-api", "actix-web"]);
+    }
     check_absent("escapement-responses", &["escapement-node", "actix-web"]);
     check_absent("escapement-executor", &["escapement-store", "sled"]);
     check_absent("escapement-documents", &["escapement-store", "sled"]);
@@ -212,6 +215,8 @@ fn no_code_is_marked_unfinished() {
     ];
     let violations: Vec<String> = sources()
         .into_iter()
+        // `.ci/long` runs these.
+        .map(|(name, text)| (name, text.replace(r#"#[ignore = "long"]"#, "")))
         .filter(|(_, text)| marks.iter().any(|mark| text.contains(mark)))
         .map(|(name, _)| name)
         .collect();

@@ -13,14 +13,25 @@ fn resolved(package: &str) -> Vec<String> {
     let tree = String::from_utf8_lossy(&output.stdout);
     let lines: Vec<String> =
         tree.lines().filter(|line| line.split(' ').next() == Some(package)).map(str::to_owned).collect();
-    assert!(!lines.is_empty(), "{package} is no longer a dependency");
+    assert!(!lines.is_empty(), "{package} is no longer a dependency: remove the histogram patch");
     lines
 }
 
+/// Cargo only warns when a `[patch]` no longer matches the required version, and builds the original crate.
 #[test]
-fn openraft_keeps_no_histograms() {
+fn raft_log_uses_the_histogram_without_lookup_tables() {
+    for line in resolved("base2histogram") {
+        assert!(
+            line.contains("/histogram)"),
+            "the patch does not apply, which costs each node 25 MiB: {line}"
+        );
+    }
+}
+
+#[test]
+fn nothing_reads_the_statistics_that_the_patched_histogram_discards() {
     for line in resolved("openraft") {
-        assert!(!line.contains("runtime-stats"), "this feature costs each node 25 MiB: {line}");
+        assert!(!line.contains("runtime-stats"), "remove the histogram patch to use this feature: {line}");
     }
 }
 

@@ -5,6 +5,23 @@
 //! are injected through [`ports`].
 //!
 //! Does not contain: Raft, HTTP, sled, files, or any domain rule.
+//!
+//! | module | runs on | purpose |
+//! | --- | --- | --- |
+//! | `machine` | every node | holds the applied state, and publishes the records of each entry to subscribers |
+//! | `task` | the leader | one actor per task with commands in progress; rebuilt on demand and dropped when idle |
+//! | `wheel` | the leader | proposes due fires, retries and breaker probes in batches. It rate-limits catch-up after an outage (`rate_limit`), and replans all tasks when time zone data changes (`replanning`) |
+//! | `worker` | the leader | tracks the lease of each node's dispatcher, and one lease per attempt for external workers |
+//! | `queue_watch` | every node | wakes external workers that are polling a queue |
+//! | `disk_space` | every node | checks free disk space. A leader without enough rejects new work and fires nothing |
+//! | `dispatcher`, `attempt` | every node | start the attempts granted to this incarnation of the node, and report their results |
+//! | `agent` | every host | the loop that exchanges heartbeats for attempts, and starts lent occurrences, between the ports `Cluster`, `Supervisors` and `Ledger` |
+//! | `projection` | every node | passes applied records to the event log, and folds them into executions and statistics in the store; also retention and repair |
+//! | `event_log`, `output` | every node | the files of the event log and of captured output. Neither depends on `projection` |
+//! | `persistence` | | the frames, encryption and damage reports that these three share |
+//! | `ports` | | the traits for all I/O: log, leader, clock, entropy, storage, files, artifacts, executors |
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod agent;
 pub mod attempt;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_recursion::async_recursion as boxed;
+use escapement_boxed::boxed;
 use tokio::time::sleep;
 
 use crate::group::{Group, InitializeError};

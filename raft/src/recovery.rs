@@ -14,8 +14,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
+use escapement_boxed::boxed;
 use openraft::storage::RaftLogStorage as _;
 
 use crate::cipher::Cipher;

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use async_recursion::async_recursion as boxed;
+use escapement_boxed::boxed;
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorage as _;
 

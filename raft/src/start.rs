@@ -3,13 +3,12 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use async_recursion::async_recursion as boxed;
+use escapement_boxed::boxed;
 use openraft::storage::RaftLogStorage as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::barrier::Barrier;
-use crate::consensus;
 use crate::disk::Disk;
 use crate::failure::{Failure, Latch};
 use crate::group::{Group, Inner, Raft, StartError};
@@ -23,11 +22,11 @@ use crate::network::Network;
 use crate::options::Options;
 use crate::proposer::Proposer;
 use crate::replicated::Replicated;
-use crate::runtime;
 use crate::snapshot::{FileSnapshots, SnapshotStore};
 use crate::status::Leadership;
 use crate::supervisor::Supervisor;
 use crate::transport::Transport;
+use crate::{consensus, runtime};
 
 /// A checked and opened disk.
 struct Storage {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use async_recursion::async_recursion as boxed;
+use escapement_boxed::boxed;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::consensus::Metrics;

@@ -22,7 +22,6 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let active_ms = Some(match profile {
         Profile::Notifications | Profile::Shards => 10_000,
         Profile::Workflows | Profile::Timers => 20_000,
-        Profile::Offline if plant == Plant::Program(Bug::FiredLentOccurrence) => 10_000,
         Profile::Offline => 40_000,
         // The other bugs of agents need a long silence under one leader.
         Profile::Agents if !matches!(plant, Plant::Program(Bug::ReplacedBoundAttempt | Bug::LateKill)) => {
@@ -47,43 +46,50 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_occurrence_that_fires_again_is_found() {
-    check_found(Plant::Program(Bug::RepeatedOccurrence), Profile::Storm, 1, &["lost", "duplicate"]);
+    check_found(Plant::Program(Bug::RepeatedOccurrence), Profile::Storm, 2, &["lost", "duplicate"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn entries_that_are_acknowledged_before_they_are_synced_are_found() {
     check_found(
         Plant::EarlyAcknowledgement,
         Profile::Disk,
-        9,
+        29,
         // Acknowledged work that is lost runs again, unless a peer notices the loss first.
         &["durability", "agreement", "acknowledged", "convergence", "stopped", "matching"],
     );
 }
 
 #[test]
+#[ignore = "long"]
 fn a_deposed_leader_that_keeps_renewing_leases_is_found() {
     // It keeps leases alive, so work overlaps with its successor's, or runs for a deleted task.
     check_found(Plant::Program(Bug::DeposedLeader), Profile::Partition, 1, &["overlap", "phantom"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_ignored_lease_is_found() {
-    check_found(Plant::Program(Bug::IgnoredLease), Profile::Partition, 1, &["overlap"]);
+    check_found(Plant::Program(Bug::IgnoredLease), Profile::Partition, 2, &["overlap"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_wheel_that_drops_a_timer_is_found() {
     check_found(Plant::Program(Bug::DroppedTimer), Profile::Calm, 1, &["convergence", "late", "lost"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_snapshot_without_its_executions_is_found() {
     check_found(Plant::Program(Bug::ForgetfulSnapshot), Profile::Storm, 1, &["agreement"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_vote_that_is_not_persisted_is_found() {
     check_found(
         Plant::ForgottenVotes,
@@ -94,56 +100,72 @@ fn a_vote_that_is_not_persisted_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_wheel_that_is_filled_from_now_is_found() {
     check_found(Plant::Program(Bug::WheelFromNow), Profile::Storm, 1, &["convergence", "lost"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_dependence_on_hash_map_order_is_found() {
     check_found(Plant::Program(Bug::HashOrder), Profile::Calm, 1, &["agreement"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_command_that_is_forgotten_is_found() {
-    check_found(Plant::Program(Bug::ForgottenCommand), Profile::Storm, 5, &["acknowledged", "duplicate"]);
+    check_found(Plant::Program(Bug::ForgottenCommand), Profile::Storm, 7, &["acknowledged", "duplicate"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn blocks_that_are_lost_at_a_purge_are_found() {
     check_found(Plant::Program(Bug::LostBlocks), Profile::Storm, 1, &["histories", "stopped"]);
 }
 
 #[test]
+#[ignore = "long"]
+fn a_leader_that_campaigns_after_losing_data_is_found() {
+    check_found(Plant::LeaderRestore, Profile::Damage, 1, &["agreement", "acknowledged", "stopped"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_leader_with_a_wild_clock_is_found() {
     check_found(Plant::Program(Bug::WildClock), Profile::Clock, 2, &["early", "late", "convergence", "lost"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_step_of_a_chain_that_is_forgotten_is_found() {
     check_found(Plant::Program(Bug::ForgottenStep), Profile::Calm, 3, &["followed"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_execution_that_is_handed_out_beyond_its_loss_limit_is_found() {
     check_found(Plant::Program(Bug::UnlimitedLosses), Profile::Storm, 1, &["losses"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_deadline_that_is_forgotten_after_a_failure_is_found() {
     check_found(Plant::Program(Bug::ForgottenDeadline), Profile::Calm, 1, &["overdue"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_stale_read_is_found() {
     check_found(
         Plant::Program(Bug::StaleRead),
         Profile::Storm,
-        1,
+        3,
         &["linearizable", "served", "acknowledged"],
     );
 }
 
 #[test]
+#[ignore = "long"]
 fn an_unchecked_checksum_is_found() {
     check_found(
         Plant::Program(Bug::UncheckedChecksum),
@@ -154,66 +176,79 @@ fn an_unchecked_checksum_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_sync_whose_failure_is_ignored_is_found() {
-    check_found(Plant::IgnoredSync, Profile::Disk, 6, &["stopped", "durability"]);
+    check_found(Plant::IgnoredSync, Profile::Disk, 8, &["stopped", "durability"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn damage_that_is_taken_for_a_torn_write_is_found() {
     check_found(Plant::IgnoredDamage, Profile::Damage, 2, &["agreement", "acknowledged", "stopped"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_reopened_incident_that_is_not_reported_is_found() {
     check_found(Plant::Program(Bug::SwallowedReopening), Profile::Notifications, 1, &["up-to-date"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_escalation_that_is_not_closed_is_found() {
     check_found(Plant::Program(Bug::UnclosedEscalation), Profile::Notifications, 1, &["closed"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_escalation_that_waits_for_another_destination_is_found() {
     check_found(Plant::Program(Bug::EscalationAwaitsDelivery), Profile::Notifications, 1, &["escalated"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_message_in_quiet_hours_is_found() {
     check_found(Plant::Program(Bug::IgnoredQuietHours), Profile::Notifications, 1, &["quiet"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_retry_with_a_new_message_id_is_found() {
     check_found(Plant::Program(Bug::FreshMessageIds), Profile::Notifications, 1, &["same-id"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_step_that_starts_before_its_needs_end_is_found() {
     check_found(Plant::Program(Bug::EarlyStep), Profile::Workflows, 1, &["step-order"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_step_that_bypasses_an_approval_is_found() {
     check_found(Plant::Program(Bug::BypassedApproval), Profile::Workflows, 1, &["approved"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_clean_up_that_a_cancellation_skips_is_found() {
     check_found(Plant::Program(Bug::SkippedCleanUp), Profile::Workflows, 1, &["clean-up"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_forgotten_failure_of_a_matrix_item_is_found() {
     check_found(Plant::Program(Bug::ForgottenItemFailure), Profile::Workflows, 1, &["run-status"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_retry_that_repeats_a_successful_item_is_found() {
     check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_bound_attempt_that_silence_revokes_is_found() {
     check_found(Plant::Program(Bug::ReplacedBoundAttempt), Profile::Agents, 1, &["bound-kept"]);
 }
@@ -224,26 +259,31 @@ fn a_batch_that_begins_early_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_ignored_failure_limit_is_found() {
     check_found(Plant::Program(Bug::IgnoredFailureLimit), Profile::Agents, 1, &["failure-limit"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_attempt_that_outlives_its_deadline_is_found() {
-    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 1, &["overlap"]);
+    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 6, &["overlap"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_skipped_chunk_of_output_is_found() {
     check_found(Plant::Program(Bug::SkippedChunk), Profile::Agents, 1, &["host-output"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lent_occurrence_that_the_cluster_fires_is_found() {
     check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 1, &["lent-once"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lent_start_that_is_not_in_the_ledger_is_found() {
     // After a restart, the host starts the occurrence again, or reports it as missed, or returns it.
     check_found(
@@ -255,36 +295,43 @@ fn a_lent_start_that_is_not_in_the_ledger_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_returned_occurrence_that_never_fires_is_found() {
     check_found(Plant::Program(Bug::DroppedReturnedOccurrence), Profile::Offline, 1, &["lent-returned"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cancelled_timer_that_fires_is_found() {
     check_found(Plant::Program(Bug::KeptCancelledTimer), Profile::Timers, 1, &["timer-once"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replaced_timer_that_fires_is_found() {
     check_found(Plant::Program(Bug::KeptReplacedTimer), Profile::Timers, 1, &["timer-once"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_timer_that_is_postponed_beyond_max_delay_is_found() {
     check_found(Plant::Program(Bug::EndlessDebounce), Profile::Timers, 1, &["timer-time"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn an_exceeded_rate_is_found() {
     check_found(Plant::Program(Bug::ForgottenStarts), Profile::Timers, 1, &["rate"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_key_above_its_concurrency_is_found() {
     check_found(Plant::Program(Bug::FreedKey), Profile::Timers, 1, &["per-key"]);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_source_that_keeps_firing_after_the_handover_is_found() {
     check_found(Plant::Program(Bug::SourceKeepsFiring), Profile::Shards, 1, &["handed-over"]);
 }

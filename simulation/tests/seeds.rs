@@ -18,6 +18,7 @@ fn check_passes(profile: Profile) {
 }
 
 #[test]
+#[ignore = "long"]
 fn calm_seeds_pass() {
     check_passes(Profile::Calm);
 }
@@ -28,31 +29,37 @@ fn storm_seeds_pass() {
 }
 
 #[test]
+#[ignore = "long"]
 fn disk_seeds_pass() {
     check_passes(Profile::Disk);
 }
 
 #[test]
+#[ignore = "long"]
 fn clock_seeds_pass() {
     check_passes(Profile::Clock);
 }
 
 #[test]
+#[ignore = "long"]
 fn membership_seeds_pass() {
     check_passes(Profile::Membership);
 }
 
 #[test]
+#[ignore = "long"]
 fn herd_seeds_pass() {
     check_passes(Profile::Herd);
 }
 
 #[test]
+#[ignore = "long"]
 fn partition_seeds_pass() {
     check_passes(Profile::Partition);
 }
 
 #[test]
+#[ignore = "long"]
 fn damage_seeds_pass() {
     check_passes(Profile::Damage);
 }
@@ -89,6 +96,7 @@ fn notification_seeds_pass_and_cover_every_case() {
 
 /// No node can detect an offset that all clocks share.
 #[test]
+#[ignore = "long"]
 fn seeds_whose_clocks_all_run_ahead_for_a_while_pass() {
     check_passes(Profile::Ahead);
 }

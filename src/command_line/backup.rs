@@ -3,33 +3,28 @@
 //! Invariant: a file under the requested name is always complete. Does not contain: the file format, which is
 //! in the `backup` module.
 
-use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Subcommand;
 use escapement_audit::Archive;
-use escapement_audit::backup::{Backup, BackupError, Manifest, NewFile, Rescued, Verified, rescue};
+use escapement_audit::backup::{Backup, Manifest, NewFile, Rescued, Verified, rescue};
+use escapement_cli::audit::data_source::DataSource;
+use escapement_cli::cluster::download::{download, interruption, unusable};
+use escapement_cli::secrets::master_key::{ADVICE, MasterKeyOptions};
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::{ConnectionOptions, Output};
+use escapement_client::failure::Failure;
+use escapement_client::progress::Progress;
+use escapement_client::screen::{Screen, note};
+use escapement_client::system::{self, RandomBits};
+use escapement_client::table::{Narrow, Sheet, Table};
+use escapement_client::with_client;
 use escapement_raft::{DataDirectory, RescuedLog};
-use escapement_responses::cluster::Cluster;
 use escapement_security::{DataKeys, Vault};
 use serde_json::{Value, json};
 
-use super::client::{Client, Request};
-use super::connection::{ConnectionOptions, Output};
-use super::data_source::DataSource;
-use super::failure::Failure;
-use super::master_key::{ADVICE, MasterKeyOptions};
-use super::progress::Progress;
 use super::restore::{self, RestoreCommand};
-use super::screen::{Screen, note};
-use super::system::{self, RandomBits};
-use super::table::{Narrow, Sheet, Table};
-use super::with_client;
-
-/// Timeout for the start of the response and for each chunk.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 const CREATE_EXAMPLES: &str = "Examples:
   escapement backup create /backup/monday.escapement
@@ -84,15 +79,6 @@ impl BackupCommand {
     }
 }
 
-/// Converts a backup error to a failure that names the file.
-pub(super) fn unusable(path: &Path) -> impl Fn(BackupError) -> Failure {
-    move |error| {
-        let reason = Failure::caused_by(&error);
-        let failure = Failure::stopped(format!("{}: {reason}", path.display()));
-        if matches!(error, BackupError::Locked(_)) { failure.advise(ADVICE) } else { failure }
-    }
-}
-
 async fn create(client: &Client, path: &Path) -> Result<(Manifest, u64), Failure> {
     let unwritable = |error: std::io::Error| Failure::file("write", path, &error);
     let mut file = NewFile::begin(path).map_err(unwritable)?;
@@ -102,36 +88,6 @@ async fn create(client: &Client, path: &Path) -> Result<(Manifest, u64), Failure
     let backup = Backup::open(written).map_err(|error| interruption("backup", &error.to_string()))?;
     file.publish().map_err(unwritable)?;
     Ok((backup.manifest().clone(), bytes))
-}
-
-fn interruption(what: &str, reason: &str) -> Failure {
-    Failure::stopped(format!("the {what} was interrupted: {reason}"))
-        .advise("retry, or use another node with --address; see the node's log for details")
-}
-
-/// Streams a response into the file that will be named `path`, and returns its size.
-pub(super) async fn download(
-    client: &Client,
-    request: Request,
-    what: &str,
-    file: &mut NewFile,
-    path: &Path,
-) -> Result<u64, Failure> {
-    let mut response = client.begin(&request.timeout(READ_TIMEOUT)).await?;
-    let interrupted = |reason: String| interruption(what, &reason);
-    let mut bytes = 0;
-    loop {
-        let chunk = tokio::time::timeout(READ_TIMEOUT, response.chunk()).await;
-        let chunk = chunk.map_err(|_| interrupted("the node stopped sending data".into()))?;
-        let chunk = match chunk {
-            Ok(Some(chunk)) => chunk,
-            Ok(None) => break,
-            Err(error) => return Err(interrupted(damage(client).await.unwrap_or_else(|| error.to_string()))),
-        };
-        file.write_all(&chunk).map_err(|error| Failure::file("write", path, &error))?;
-        bytes += chunk.len() as u64;
-    }
-    Ok(bytes)
 }
 
 fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Result<(Manifest, u64), Failure> {
@@ -160,15 +116,6 @@ fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Resul
     let bytes = file.sync().and_then(std::fs::metadata).map_err(unwritable)?.len();
     file.publish().map_err(unwritable)?;
     Ok((manifest, bytes))
-}
-
-/// The cluster's warnings about damaged files. An interrupted response cannot carry its reason.
-async fn damage(client: &Client) -> Option<String> {
-    let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
-    let status: Cluster = client.fetch(&status).await.ok()?;
-    let warnings = status.warnings.iter().map(String::as_str);
-    let damaged: Vec<&str> = warnings.filter(|warning| warning.contains(" is damaged (")).collect();
-    (!damaged.is_empty()).then(|| damaged.join("; "))
 }
 
 fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Result<(), Failure> {

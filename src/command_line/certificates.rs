@@ -4,15 +4,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note};
+use escapement_client::system;
 use escapement_security::write_secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
 };
 
-use super::failure::Failure;
-use super::screen::{Screen, note};
-use super::system;
 use crate::config::{Config, NodeConfig};
 
 /// Validity of the certificates.

@@ -3,17 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use escapement_client::client::Request;
+use escapement_client::connection::{ConnectionOptions, Output};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_client::with_client;
+use escapement_client::zone::Zone;
 use escapement_responses::cluster::ReloadedConfiguration;
+use escapement_store::key_command::KEY_COMMAND_TIMEOUT;
 use serde_json::{Value, json};
 
-use super::client::Request;
-use super::connection::{ConnectionOptions, Output};
-use super::failure::Failure;
-use super::screen::{Screen, note};
-use super::table::visible;
-use super::with_client;
-use super::zone::Zone;
-use crate::config::{self, ConfigError, ConfigFieldError, KEY_COMMAND_TIMEOUT, Place};
+use crate::config::{self, ConfigError, ConfigFieldError, Place};
 
 const CHECK_EXAMPLES: &str = "Examples:
   escapement config check cluster.toml

@@ -6,9 +6,10 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _};
+use escapement_client::colour;
+use escapement_client::screen::note;
 
-use super::screen::note;
-use super::{CommandLine, colour, synonyms};
+use super::{CommandLine, synonyms};
 
 /// Replaces spaces in examples during layout, because a wrapped command cannot be pasted.
 const UNBREAKABLE: &str = "\u{a0}";

@@ -1,138 +1,48 @@
 //! The command-line interface: arguments, output and exit status.
 //!
-//! There is one file per command group. A command either calls a node over HTTP or works offline on files;
-//! `dev` and `server` run a node.
+//! This module joins the commands of the crates `cli`, `agent` and `bench` with those that start a node, or need its
+//! configuration or its data directory.
 //!
 //! Invariants: the exit status is 0 for success, 1 for rejected or failed with the reason on standard error,
 //! and 2 for a usage error; standard output carries only the result. Does not contain: task and schedule
 //! rules, which are in the domain crate.
 
-mod agent;
-mod alert;
-mod apply;
-mod apply_order;
-mod apply_report;
-mod apply_settings;
-mod approval;
-mod artifact;
-mod audit;
-mod availability;
-mod backfill;
 mod backup;
-mod breaker;
-mod calendar;
 mod certificates;
-pub(crate) mod client;
-mod cluster;
-mod colour;
 mod completion;
-mod concurrency;
 mod configuration;
-pub(crate) mod connection;
-mod data_source;
-mod definition;
-mod demo;
-mod document;
-mod editing;
-mod event_stream;
-mod events;
-mod exec;
-mod exec_program;
-mod execution;
-mod explanation;
-mod export;
-mod export_portability;
-pub(crate) mod failure;
-mod fetching;
-mod fires;
-mod forecast;
-mod format;
 mod help;
-mod hook;
-mod host_options;
-mod import;
-mod key_rotation;
-mod legal_hold;
-mod listing;
-mod log_renderer;
-mod logs;
-mod manifest;
-mod manifest_syntax;
-mod master_key;
-mod monitor;
-mod monitored_job;
-mod node_command;
-mod notification;
-mod notification_view;
-mod occurrence;
-mod overview;
-mod pause;
-mod ping;
-mod problem;
-pub(crate) mod progress;
-mod proof;
-mod publication;
-mod quota;
 mod recover;
-mod report;
-mod response;
 mod restore;
 mod restore_shard;
-mod run;
-mod schedule;
 mod schema;
-pub(crate) mod screen;
-mod secret;
 mod serve;
-mod setting;
-mod setting_credentials;
-mod setting_hooks;
-mod statistics;
-mod step_logs;
 mod storage;
 mod synonyms;
-pub(crate) mod system;
-mod table;
-mod task;
-mod task_creation;
-mod task_ref;
-mod task_run;
-mod task_selection;
-mod task_view;
-mod tenant;
-mod tenant_files;
-mod tenant_move;
-mod terminal;
-mod test_results;
-mod text_style;
-mod time_input;
-mod timer;
-mod token;
-mod user;
-mod vectors;
-mod watching;
-mod zone;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand, ValueEnum};
-use escapement_domain::identifier::ExecutionId;
-
-use self::client::Client;
-use self::connection::{ConnectionOptions, Format, Output};
-use self::failure::Failure;
-use self::format::{Converter, Form};
-use self::node_command::NodeCommand;
-use self::screen::{OutputStyle, Screen, note};
-use self::time_input::parse_instant;
-use self::zone::Zone;
-use crate::bench::BenchCommand;
-use crate::zone_data::ZoneSources;
+use clap::{Parser, Subcommand};
+use escapement_bench::BenchCommand;
+use escapement_cli::access::token;
+use escapement_cli::agents::agent::ManageCommand;
+use escapement_cli::monitors::monitor;
+use escapement_cli::node_command::NodeCommand;
+use escapement_cli::schedules::schedule;
+use escapement_cli::tasks::import;
+use escapement_cli::{audit, cluster};
+use escapement_client::connection::{ConnectionOptions, Format, Output};
+use escapement_client::failure::Failure;
+use escapement_client::format::{Converter, Form};
+use escapement_client::screen::{OutputStyle, Screen, note};
+use escapement_client::zone::Zone;
+use escapement_client::{colour, table, terminal, with_client};
 
 pub use self::serve::{DevCommand, ServerCommand};
+use crate::zone_data::ZoneSources;
 
 const GETTING_STARTED: &str = "Escapement fires every task exactly once, on a Raft-replicated event log.
 
@@ -180,9 +90,12 @@ enum Command {
     Token(token::TokenCommand),
     #[command(flatten)]
     OfNode(NodeCommand),
+    /// Inspect the cluster and change its membership
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
     /// Run an agent on this host, and manage agents
     #[command(subcommand)]
-    Agent(agent::AgentCommand),
+    Agent(AgentCommand),
     /// Monitor jobs that run elsewhere and report by pings
     #[command(subcommand)]
     Monitor(monitor::MonitorCommand),
@@ -209,6 +122,20 @@ enum Command {
     Man(completion::ManCommand),
 }
 
+#[derive(Debug, Subcommand)]
+enum ClusterCommand {
+    #[command(flatten)]
+    OfNode(cluster::ClusterCommand),
+    Certificates(certificates::CertificatesCommand),
+}
+
+#[derive(Debug, Subcommand)]
+enum AgentCommand {
+    Run(Box<escapement_agent::RunOptions>),
+    #[command(flatten)]
+    Manage(ManageCommand),
+}
+
 /// Executes a command line and returns the exit status.
 #[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
@@ -217,8 +144,8 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     if arguments.peek().is_some_and(|first| first == escapement_executor::LAUNCH_PROCESS) {
         return escapement_executor::launch_process(arguments.skip(1));
     }
-    if arguments.peek().is_some_and(|first| first == crate::agent::SUPERVISE_ATTEMPT) {
-        return crate::agent::supervise_attempt();
+    if arguments.peek().is_some_and(|first| first == escapement_agent::SUPERVISE_ATTEMPT) {
+        return escapement_agent::supervise_attempt();
     }
     completion::complete_if_requested();
     let mut typed: Vec<OsString> = program.into_iter().chain(arguments).collect();
@@ -266,8 +193,10 @@ fn end(outcome: Result<(), Failure>) -> ExitCode {
 impl CommandLine {
     fn execute(self) -> Result<(), Failure> {
         // These commands write YAML themselves, in a more readable field order.
-        let writes_yaml =
-            matches!(self.command, Some(Command::OfNode(NodeCommand::Export(_)) | Command::Import(_)));
+        let writes_yaml = match &self.command {
+            Some(Command::OfNode(command)) => command.is_export(),
+            other => matches!(other, Some(Command::Import(_))),
+        };
         let form = match self.connection.output {
             _ if self.connection.quiet => Some(Form::Ids),
             Format::Name => Some(Form::Names),
@@ -300,7 +229,9 @@ impl CommandLine {
         }
         match self.command {
             None => screen.text(GETTING_STARTED),
-            Some(command) => command.run(&self.connection, &mut screen),
+            Some(command) => {
+                synonyms::disambiguate(command, &self.connection)?.run(&self.connection, &mut screen)
+            }
         }
     }
 }
@@ -312,10 +243,17 @@ impl Command {
             Self::Server(command) => command.run(),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
-            Self::OfNode(command) => with_client(connection, async |client| {
-                synonyms::disambiguate(command, &client).await?.run(&client, screen).await
-            }),
-            Self::Agent(command) => command.run(connection, screen),
+            Self::OfNode(command) => {
+                with_client(connection, async |client| command.run(&client, screen).await)
+            }
+            Self::Cluster(ClusterCommand::OfNode(command)) => {
+                with_client(connection, async |client| command.run(&client, screen).await)
+            }
+            Self::Cluster(ClusterCommand::Certificates(command)) => command.run(screen),
+            Self::Agent(AgentCommand::Run(options)) => escapement_agent::run(*options, connection),
+            Self::Agent(AgentCommand::Manage(command)) => {
+                with_client(connection, async |client| command.run(&client, screen).await)
+            }
             Self::Monitor(command) => command.run(connection, screen),
             Self::Import(command) => command.run(connection, screen),
             Self::Schedule(command) => command.run(connection, screen),
@@ -331,34 +269,6 @@ impl Command {
     }
 }
 
-/// Runs `work` with a client for the selected node.
-fn with_client<T>(
-    options: &ConnectionOptions,
-    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let connection = options.resolve()?;
-    runtime()?.block_on(async { work(Client::new(&connection)?.with_status_checks()).await })
-}
-
-/// One thread is enough for a client.
-pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::stopped(format!("cannot start: {error}")))
-}
-
-/// A value's name on the command line and in the API.
-pub(crate) fn value_name(value: &impl ValueEnum) -> String {
-    value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
-}
-
-fn parse_execution(text: &str) -> Result<ExecutionId, String> {
-    text.parse().map_err(|_| "an execution's id is a UUID, as `escapement execution list` shows it".into())
-}
-
-#[cfg(test)]
-mod fixtures;
 #[cfg(test)]
 mod manual_tests;
 #[cfg(test)]

@@ -9,6 +9,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use escapement_actors::projection::EventLog;
+use escapement_cli::secrets::master_key::MasterKeyOptions;
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::runtime;
+use escapement_client::screen::Screen;
+use escapement_client::system::RandomBits;
+use escapement_client::table::Sheet;
 use escapement_domain::command::Command;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
@@ -17,14 +24,6 @@ use escapement_raft::Remains;
 use escapement_security::DataKeys;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde_json::json;
-
-use super::connection::Output;
-use super::failure::Failure;
-use super::master_key::MasterKeyOptions;
-use super::runtime;
-use super::screen::Screen;
-use super::system::RandomBits;
-use super::table::Sheet;
 
 const EXAMPLES: &str = "Examples:
   escapement recover --data /var/lib/escapement/2
@@ -116,7 +115,7 @@ fn confirm(sheet: &Sheet, others: &[String]) -> Result<(), Failure> {
         return Err(Failure::stopped("cannot ask for confirmation: standard input is not a terminal")
             .advise("add --yes if you are sure that the other disks are lost"));
     }
-    let mut errors = super::terminal::guarded(io::stderr());
+    let mut errors = escapement_client::terminal::guarded(io::stderr());
     writeln!(
         errors,
         "{sheet}\nThe cluster continues from this copy. Later changes that only the other nodes had are \

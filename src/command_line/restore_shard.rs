@@ -1,12 +1,12 @@
 //! The part of `backup restore` that keeps a tenant which has moved since the backup from running on two shards.
 
+use escapement_client::failure::Failure;
+use escapement_client::screen::note;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::{Location, ShardRequest, ShardStep};
 use escapement_service::shards::{PeerTenants, ShardLink as _};
 
-use super::failure::Failure;
-use super::screen::note;
 use crate::config::Config;
 use crate::runtime::shard_link;
 

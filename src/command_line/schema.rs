@@ -1,10 +1,9 @@
 //! `schema`: the JSON Schema that lets editors complete and validate task files.
 
 use clap::Args;
+use escapement_client::failure::Failure;
+use escapement_client::screen::Screen;
 use escapement_http::tasks_schema;
-
-use super::failure::Failure;
-use super::screen::Screen;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use clap::Args;
+use escapement_cli::tasks::demo;
+use escapement_client::failure::Failure;
 use escapement_domain::identifier::NodeId;
 use escapement_executor::restore_process_defaults;
 use escapement_raft::IdentityError;
@@ -15,8 +17,6 @@ use escapement_security::WrappedKeysError;
 use escapement_store::EncryptionError;
 use futures::FutureExt as _;
 
-use super::demo;
-use super::failure::Failure;
 use crate::runtime::{DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
 
 const DEV_EXAMPLES: &str = "Examples:

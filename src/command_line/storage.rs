@@ -4,15 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use escapement_cli::secrets::master_key::{ADVICE, MasterKeyOptions};
+use escapement_client::failure::Failure;
+use escapement_client::runtime;
+use escapement_client::screen::Screen;
+use escapement_client::system::RandomBits;
 use escapement_executor::keep_files_private;
 use escapement_raft::DataDirectory;
 use escapement_store::{EncryptionError, encrypt_at_rest, keys_of_node, master_key_of};
-
-use super::failure::Failure;
-use super::master_key::{ADVICE, MasterKeyOptions};
-use super::runtime;
-use super::screen::Screen;
-use super::system::RandomBits;
 
 const ENCRYPT_EXAMPLES: &str = "Examples:
   escapement storage encrypt --data /var/lib/escapement/2

@@ -5,12 +5,13 @@
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, Parser as _};
+use escapement_client::client::Request;
+use escapement_client::connection::ConnectionOptions;
+use escapement_client::failure::Failure;
+use escapement_client::with_client;
 use escapement_responses::List;
 use serde::de::IgnoredAny;
 
-use super::client::{Client, Request};
-use super::failure::Failure;
-use super::node_command::NodeCommand;
 use super::{Command, CommandLine};
 
 /// Top-level commands that users also look for under `task`.
@@ -90,16 +91,16 @@ fn find_command<'a>(
 ///
 /// # Errors
 /// [`Failure`] if the lookup of the task fails.
-pub(super) async fn disambiguate(command: NodeCommand, client: &Client) -> Result<NodeCommand, Failure> {
-    let NodeCommand::Get(named) = &command else { return Ok(command) };
-    let noun = named.task.to_string();
+pub(super) fn disambiguate(command: Command, connection: &ConnectionOptions) -> Result<Command, Failure> {
+    let Command::OfNode(of_node) = &command else { return Ok(command) };
+    let Some(noun) = of_node.argument_of_get() else { return Ok(command) };
     let line =
         find_command(&CommandLine::command(), &noun, "list").map(|(group, list)| ["escapement", group, list]);
     let listing = line.and_then(|line| CommandLine::try_parse_from(line).ok()?.command);
-    let Some(Command::OfNode(listing)) = listing else { return Ok(command) };
+    let Some(listing @ (Command::OfNode(_) | Command::Cluster(_))) = listing else { return Ok(command) };
     let request = Request::get(["api", "scheduled-tasks", ""]).query("name", Some(&noun));
-    let is_task = !client.fetch::<List<IgnoredAny>>(&request).await?.items.is_empty();
-    Ok(if is_task { command } else { listing })
+    let tasks: List<IgnoredAny> = with_client(connection, async |client| client.fetch(&request).await)?;
+    Ok(if tasks.items.is_empty() { listing } else { command })
 }
 
 /// Lists the subcommands of the line's command group, for an unknown subcommand.

@@ -192,7 +192,7 @@ fn common_options_may_come_before_or_after_the_command() {
         good(line);
     }
     let parsed = parse("task list --output json --address h:1").expect("understood");
-    assert_eq!(parsed.connection.output, connection::Format::Json);
+    assert_eq!(parsed.connection.output, escapement_client::connection::Format::Json);
     assert_eq!(parsed.connection.address.as_deref(), Some("h:1"));
 }
 

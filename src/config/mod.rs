@@ -10,8 +10,6 @@ mod document;
 mod email;
 mod endpoint;
 mod error;
-mod key_command;
-mod master_key;
 mod nodes;
 mod oidc;
 mod sections;
@@ -27,27 +25,25 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use document::Document;
+pub use email::{EmailConfig, EmailError};
+pub use endpoint::Endpoint;
 use escapement_domain::configuration::Settings;
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{Cidr, EgressRule, ProcessPolicy, ProcessRules, Route};
 use escapement_formats::text;
 use escapement_security::{KeyError, Keys, TrustSettings, Vault};
 use escapement_store::ArchiveLocation;
+pub use escapement_store::{MASTER_KEY_VARIABLE, MasterKeyError, MasterKeySource};
 use escapement_telemetry::LogFormat;
-use reqwest::Url;
-
-use self::error::ConfigFieldErrors;
-pub use self::error::{ConfigError, ConfigFieldError, Place};
-use document::Document;
-pub use email::{EmailConfig, EmailError};
-pub use endpoint::Endpoint;
-pub(crate) use key_command::{KEY_COMMAND_TIMEOUT, cancel_key_commands};
-pub use master_key::{MASTER_KEY_VARIABLE, MasterKeyError, MasterKeySource};
 pub use nodes::NodeConfig;
 pub use oidc::{OidcConfig, OidcError};
+use reqwest::Url;
 pub use shards::ShardsConfig;
 pub use tls::{NodeTls, PeerTlsConfig, TlsConfig};
 
+use self::error::ConfigFieldErrors;
+pub use self::error::{ConfigError, ConfigFieldError, Place};
 pub use crate::released::in_config::*;
 
 /// The prefix of variables that override a key: `ESCAPEMENT__SECTION__KEY`, or `ESCAPEMENT__NODE__ID__KEY`

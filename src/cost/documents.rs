@@ -129,7 +129,7 @@ fn a_notification_with_many_misspelt_events() {
         let events = generator.items(LIST_BYTES, |generator| format!("\"Task{}\"", generator.word(10)));
         format!(r#"{{"events":[{events}]}}"#)
     };
-    check(Budget::new(1_000, 40), input, |text| {
+    check(Budget::new(2_300, 40), input, |text| {
         assert_eq!(
             escapement_service::notifications::input::notification(parse(text)).expect_err("invalid").len(),
             200

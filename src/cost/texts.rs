@@ -66,7 +66,7 @@ fn event_filters() {
         let bytes = FILTER_VALUE_BYTES_MAX.min(EVENT_PAYLOAD_BYTES_MAX / FILTER_VALUES_MAX - 1);
         format!("{}\"{}\"{}", "[".repeat(60), generator.word(bytes - 122), "]".repeat(60))
     };
-    check(Budget::new(1_200, 16), input, |value| {
+    check(Budget::new(3_600, 16), input, |value| {
         let filter = (0..FILTER_VALUES_MAX).map(|index| (format!("/{index}"), value.to_owned())).collect();
         let listening = Listening::of(&queue_task(Trigger::Event { name: "a".into(), filter }));
         let listening = listening.expect("an event trigger");

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use escapement_actors::agent::AgentDependencies;
 use escapement_actors::machine::Machine;
+use escapement_agent::{
+    DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory,
+};
 use escapement_domain::agent::{AgentId, FORMAT, Labels, node_host};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_node::assembly::Node;
@@ -22,8 +25,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::{DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory};
-use crate::config::{Config, NodeConfig};
+use crate::config::{Config, ExecutionConfig, NodeConfig};
 
 /// The shortest time between two checks whether the host is needed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,7 +53,7 @@ struct Host {
 
 impl NodeHost {
     pub(super) fn start(config: &Config, node_config: &NodeConfig, node: &Node) -> Self {
-        let settings = watch::Sender::new(HostSettings::of_node(&config.execution));
+        let settings = watch::Sender::new(host_settings(&config.execution));
         let stop = CancellationToken::new();
         let host = Host {
             node: node_config.id,
@@ -163,5 +165,16 @@ impl Host {
             self.stop.run_until_cancelled(tokio::time::sleep(RETRY_DELAY_MAX)).await;
         }
         Ok(())
+    }
+}
+
+/// The rules of a node's own host.
+pub(super) fn host_settings(execution: &ExecutionConfig) -> HostSettings {
+    HostSettings {
+        slots: execution.slots,
+        http: execution.http,
+        programs: execution.programs.clone(),
+        egress: execution.egress.ranges().iter().map(ToString::to_string).collect(),
+        route: execution.route.clone(),
     }
 }

@@ -3,7 +3,6 @@
 //! The node itself is assembled by [`escapement_node::assembly`].
 
 mod address_update;
-pub(crate) mod allocator;
 mod artifacts;
 mod backups;
 mod builtin_guard;
@@ -26,7 +25,6 @@ mod retention;
 mod run;
 mod run_error;
 mod scrub;
-pub(crate) mod service_manager;
 mod settings;
 mod shards;
 

@@ -2,6 +2,9 @@
 //!
 //! Invariants: a reload is all or nothing, and every changed key is reported as either applied or waiting for
 //! a restart. Running attempts are never stopped by it.
+//!
+//! It first does everything that can fail, then swaps the `Reloadable` values. Changed slots and worker
+//! capabilities are sent with the next lease renewal.
 
 mod changes;
 mod components;
@@ -9,6 +12,7 @@ mod components;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
+use escapement_agent::HostSettings;
 use escapement_domain::configuration::Settings;
 use escapement_domain::replica::Replica;
 use escapement_http::ServerControl;
@@ -29,7 +33,6 @@ use super::certificates::Certificates;
 use super::environment::{find_warnings, warnings};
 use super::modes;
 use super::settings::record_settings;
-use crate::agent::HostSettings;
 use crate::config::{Config, NodeConfig};
 
 const REFUSED_WARNING: &str =

@@ -12,6 +12,8 @@ use std::time::Duration;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::Projections;
+use escapement_agent::allocator;
+use escapement_agent::service_manager::{notify_ready, notify_stopping};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::{keep_files_private, take_all_descriptors};
@@ -27,6 +29,7 @@ use escapement_raft::{
 use escapement_security::{
     DataKeys, Keys, Role, Vault, api_server_config, create_secret, random_secret, write_secret,
 };
+use escapement_store::key_command::cancel_key_commands;
 use escapement_store::{
     DiskFiles, SledStorage, StorageOptions, master_key_of, quarantine_storage, remove_residual_data,
 };
@@ -49,9 +52,8 @@ use super::reloading::Reloader;
 use super::retention::{EventRetention, Retention};
 use super::run_error::{RunError, listen_error, system};
 use super::scrub::{Scrub, repair_data_key};
-use super::service_manager::{notify_ready, notify_stopping};
-use super::{allocator, modes, shards};
-use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls, cancel_key_commands};
+use super::{modes, shards};
+use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls};
 use crate::zone_data::ZoneSources;
 
 /// Lifetime of a development node's admin token.
@@ -246,7 +248,7 @@ fn adopt_newest_zone_data(sources: &ZoneSources) {
     for unusable in sources.adopt_newest() {
         tracing::warn!("{unusable}");
     }
-    let source = crate::zone_data::source_label(zone_data_source());
+    let source = escapement_cli::cluster::zone_source_label(zone_data_source());
     tracing::info!(version = zone_data_version(), source, "loaded time zone data");
 }
 

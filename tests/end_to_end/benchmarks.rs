@@ -44,6 +44,7 @@ fn the_timer_scale_benchmark_finds_every_timer_after_the_restart() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_tenant_move_benchmark_measures_both_pauses_and_finds_every_call() {
     let line = "bench tenant-move --nodes 3 --tasks 4 --history 20 --kills 1";
     let report = escapement(&Vec::from_iter(line.split(' '))).expect(0).json();

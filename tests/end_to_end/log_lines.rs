@@ -126,6 +126,7 @@ fn orderly_stops_of_a_single_node_log_no_errors() {
 }
 
 #[test]
+#[ignore = "long"]
 fn orderly_stops_of_leaders_followers_and_the_whole_cluster_log_no_errors() {
     assert_no_errors_under_load(Cluster::start(3), |cluster| {
         for round in 0..6 {

@@ -1,6 +1,6 @@
 //! Secrets as real programs encode them in output, and as real parsers decode them from request bodies.
 //!
-//! Requires bash, dash, coreutils, openssl, python3 and node.
+//! Requires bash, dash and coreutils. The cases for openssl, python3 and node are skipped where these are missing.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -11,6 +11,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{await_status, call, cancel, manual, run, script, with};
 use crate::harness::development::Development;
+use crate::harness::notice::is_installed;
 use crate::harness::raw_target::RawTarget;
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until};
@@ -59,6 +60,9 @@ fn base64_of_a_secret_is_masked_at_every_alignment_and_wrapping() {
     assert_eq!(output(&api, r#"printf deploy:%s "$PW" | base64"#), ["ZGVwbG95O***"]);
     put(&api, "pw", &"long?>>~value".repeat(12));
     for encoder in ["base64", "base64 -w0", "openssl base64", "basenc --base64url"] {
+        if !is_installed(encoder.split(' ').next().expect("a program")) {
+            continue;
+        }
         let line = format!(r#"for user in '' a ab; do printf %s "$user$PW" | {encoder}; echo; done"#);
         // These are the digits that hold only bits of `a` and `ab`.
         assert_eq!(output(&api, &line).concat().replace("***", ""), "YYW", "{encoder}");
@@ -74,7 +78,9 @@ fn a_secret_is_masked_as_real_programs_escape_it() {
         html.escape(v), x.quoteattr(v), shlex.quote(v), repr(v), v.encode(), sep='\\n')";
     let node = "const v = process.env.PW; for (const it of [JSON.stringify(v), encodeURIComponent(v), encodeURI(v), \
         new URLSearchParams({v}).toString()]) console.log(it)";
-    let mut programs = vec![format!("python3 -c \"{python}\""), format!("node -e \"{node}\"")];
+    let mut programs = Vec::new();
+    programs.extend(is_installed("python3").then(|| format!("python3 -c \"{python}\"")));
+    programs.extend(is_installed("node").then(|| format!("node -e \"{node}\"")));
     for locale in ["C", "C.UTF-8"] {
         let trace = r#"-xc 'X=$PW; : "$PW" "key=$PW"'"#;
         let quote = r#"bash -c 'printf "%q\n" "$PW"; echo "${PW@Q}"; declare -p PW'"#;
@@ -177,6 +183,9 @@ fn decoded_by_python(expression: &str, body: &str) -> Value {
 
 #[test]
 fn the_receiver_decodes_the_exact_value_from_a_body() {
+    if !is_installed("python3") {
+        return;
+    }
     let development = Development::start();
     let target = Target::start();
     let api = development.api();

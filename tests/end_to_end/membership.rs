@@ -135,6 +135,7 @@ fn a_known_node_with_a_new_disk_is_rejected_until_it_has_a_new_id() {
 
 /// Snapshots are frequent enough that the entries the absent node needs are purged long before it returns.
 #[test]
+#[ignore = "long"]
 fn a_node_absent_for_long_returns_by_snapshot_with_its_whole_event_log() {
     let raft = "snapshot_entries = 200\nlog_entries_kept = 1000\n".into();
     let mut cluster = Cluster::start_with(3, Settings { raft, ..Settings::default() });
@@ -174,6 +175,7 @@ fn a_node_absent_for_long_returns_by_snapshot_with_its_whole_event_log() {
 /// A single voter produces this many entries fastest, so the absent node is a learner. Each occurrence is
 /// skipped, because the previous execution of its task never ends.
 #[test]
+#[ignore = "long"]
 fn a_node_absent_for_fifty_thousand_entries_has_its_event_log_from_the_first_record() {
     const ENTRIES: u64 = 50_000;
     let raft = "snapshot_entries = 5000\nlog_entries_kept = 1000\n".into();

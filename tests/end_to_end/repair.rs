@@ -184,6 +184,7 @@ fn the_scrub_finds_damage_and_the_node_repairs_it_without_a_restart() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_names_the_peer_that_it_needs_and_recovers_when_that_returns() {
     let mut cluster = Cluster::start_with(3, settings("", &[]));
     cluster.make_leader(1);

@@ -111,6 +111,7 @@ impl Program {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_tenant_that_fires_200_times_a_second_moves_there_and_back_with_none_lost_or_doubled() {
     // A busy node that lost its lease would repeat its attempts, with or without a move.
     let variables = vec![("ESCAPEMENT__EXECUTION__LEASE", "30s")];
@@ -208,6 +209,7 @@ fn secrets_timers_and_an_open_workflow_arrive_and_both_audit_logs_verify() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_move_and_the_command_that_follows_it_survive_the_loss_of_the_leader() {
     let mut shards = Shards::start_with(3, slow_elections(), "");
     let leader = shards.east.leader();

@@ -35,6 +35,7 @@ fn create(api: &Api, tasks: Vec<Value>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_thousand_attempts_are_spread_over_three_nodes() {
     const ATTEMPTS: usize = 3_000;
     let cluster = Cluster::start(3);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::node::Node;
-use crate::harness::ports::{Permit, free_port};
+use crate::harness::ports::free_port;
 use crate::harness::program::{CliOutput, command, escapement, run_to_completion};
 use crate::harness::wait::until;
 
@@ -22,12 +22,10 @@ struct Cluster {
     addresses: Vec<(SocketAddr, SocketAddr)>,
     directory: TempDir,
     token: String,
-    _permit: Permit,
 }
 
 impl Cluster {
     fn new() -> Self {
-        let permit = Permit::of(NODES);
         let directory = tempfile::tempdir().expect("a temporary directory");
         fs::write(directory.path().join("jwt.key"), SECRET).expect("written");
         let address = || SocketAddr::from(([127, 0, 0, 1], free_port()));
@@ -36,7 +34,7 @@ impl Cluster {
         let roles = ["--role", "admin", "--role", "cluster-admin"];
         let mint = ["token", "mint", "--key-file", &key, "--subject", "ann", "--tenant", "acme"];
         let token = escapement(&[&mint[..], &roles].concat()).expect(0).out.trim().to_owned();
-        let cluster = Self { nodes: Vec::new(), addresses, directory, token, _permit: permit };
+        let cluster = Self { nodes: Vec::new(), addresses, directory, token };
         cluster.configure("");
         cluster
     }

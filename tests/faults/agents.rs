@@ -23,6 +23,7 @@ const LINES_MIN: u32 = 121;
 const END_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "long"]
 fn a_job_outlives_its_agent_a_rolling_restart_and_a_partition() {
     let network = match Network::new(4) {
         Ok(network) => Arc::new(network),

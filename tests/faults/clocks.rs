@@ -67,6 +67,7 @@ impl Hosts for Clocks {
 }
 
 #[test]
+#[ignore = "long"]
 fn clocks_jump_by_an_hour_forward_and_back() {
     const NAME: &str = "clocks that jump by an hour";
     let clocks = match Clocks::new() {

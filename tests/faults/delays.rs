@@ -30,6 +30,7 @@ impl Hosts for ProxiedHosts {
 }
 
 #[test]
+#[ignore = "long"]
 fn links_are_slow_and_lossy() {
     let behind = Arc::new(ProxiedHosts::default());
     let settings = Settings { raft: RAFT.into(), hosts: Some(behind.clone()), ..Settings::default() };

@@ -115,6 +115,7 @@ fn assert_exits_with(cluster: &mut Cluster, id: u64, messages: &[&str]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_disk_fills_up_under_a_follower_and_under_the_leader() {
     const NAME: &str = "a disk that fills";
     // Dropped after the nodes.

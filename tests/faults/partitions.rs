@@ -67,6 +67,7 @@ fn the_leader_is_cut_off_both_ways() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_leader_is_cut_off_in_one_direction() {
     check(
         "one-way partitions of the leader",

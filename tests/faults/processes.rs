@@ -25,6 +25,7 @@ fn the_leader_is_killed_repeatedly() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_leader_is_frozen_repeatedly() {
     let mut campaign = Campaign::start("SIGSTOP of the leader", Settings::default(), 25);
     for (freezes, frozen_ms) in FROZEN_MS.into_iter().cycle().enumerate() {

@@ -20,6 +20,7 @@ fn command(cluster: &Cluster, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_follower_and_the_leader_are_replaced_by_new_nodes() {
     let mut campaign = Campaign::start("nodes replaced under load", Settings::default(), 25);
     for (new, leads) in [(4, false), (5, true)] {

@@ -31,6 +31,7 @@ const RECURRING_TASKS: usize = 2;
 const KILL_DELAY_MAX_MS: u64 = 60;
 
 #[test]
+#[ignore = "long"]
 fn a_node_killed_200_times_while_clients_write_forgets_nothing() {
     let epoch = now_ms() - 60_000;
     let began = Instant::now();

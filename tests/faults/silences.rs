@@ -71,6 +71,7 @@ fn a_long_call_survives_a_temporary_link_outage() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_call_to_a_vanished_target_fails_with_an_unknown_outcome() {
     let once = json!({ "delivery": "at_most_once", "retry": { "max_attempts": 3 } });
     let Some(scene) = start_call("a link that is cut under a call", 600_000, once) else { return };

@@ -14,6 +14,9 @@
 //! other releases, and all must produce the same records. A rule that decides differently from the previous
 //! release must therefore check [`Replica::format`](crate::replica::Replica::format) and keep the old
 //! behaviour below version `N`. Values that only the proposer computes may change freely.
+//!
+//! A node that encounters a version that it cannot read stops with an error. Rejecting the command instead would
+//! make it diverge from the nodes that understand it.
 
 mod since;
 

@@ -5,6 +5,27 @@
 //! every replica that applies the same commands reaches the same state, bit for bit.
 //!
 //! Does not contain: tokio, actix, sled, openraft, HTTP or any other I/O.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `command`, `event`, `response`, `record` | the vocabulary. A record is an event with its sequence number in its tenant's log and its link in the hash chain |
+//! | `task/` | one task: `definition` (what the client wrote), `rules` (the small part that decisions read), `state`, `plan` (what is due; computed by the proposer, with time zone data), `decide` (the outcome; no time zone data), `coming` and `forecast` (future fires of one task and of many), `listening` (event filters), `inputs` |
+//! | `execution/` | one execution and its attempts: `state`, `decide`, `failure` (classes), `retry` (back-off), `waits` (its deadlines in the timer wheel), `usage` |
+//! | `schedule/` | cron expressions, intervals, time zones and calendars: the next time strictly after a given one, and whether a calendar allows it. The binary supplies the time zone data |
+//! | `incident/`, `monitor/`, `deadline` | state machines: the incidents and outboxes of a notification, a job that pings, and the time by which an occurrence must succeed |
+//! | `workflow/` | the steps of a workflow, its `plan` and its `matrix`. Open runs are in `replica/chains/workflows` |
+//! | `agent/` | agents and join tokens, the choice of `hosts`, the `protocol` between an agent and a node, and loans (`loan`, and `borrowed` for the host's side) |
+//! | `timer/`, `chunked_list` | timers, and the sorted list that holds them. Their rules are in `replica/timers` |
+//! | `shard/` | the steps and events of moving a tenant between clusters |
+//! | `replica/` | the state of all tasks |
+//! | `codec` | the binary encoding and its format versions |
+//! | `wheel` | the hierarchical timer wheel |
+//! | `limits` | every maximum, with compile-time assertions on their relations |
+//! | `json` | JSON Pointer lookup and comparison, without floats |
+//! | `sparse_box` | `SparseBox`, which stores rarely used fields in the size of a pointer. There can be millions of tasks, and `tests/memory.rs` checks the size of each |
+//! | `spelling` | suggestions for misspelled names |
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod activity;
 pub mod agent;
@@ -12,6 +33,8 @@ pub mod alert;
 pub mod approval;
 mod chunked_list;
 pub mod codec;
+#[doc(hidden)]
+pub mod collecting;
 pub mod command;
 pub mod configuration;
 pub mod deadline;

@@ -5,6 +5,14 @@
 //! passes on the leader. Attempts of one execution never run on a host at the same time.
 //!
 //! Does not contain: HTTP, processes or files, which are behind [`Cluster`], [`Supervisors`] and [`Ledger`].
+//!
+//! An attempt on a host:
+//!
+//! 1. `apply` grants the execution to an agent, in the same step as it would to a node.
+//! 2. The node that holds the agent's long poll responds with the order, including its secrets.
+//! 3. The agent journals the attempt and starts a supervisor, which runs the executor and spools the output.
+//! 4. Later heartbeats upload the output and the result. The node proposes the result once it has stored all
+//!    output.
 
 mod loans;
 mod ports;
@@ -13,6 +21,7 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::agent::AgentReport;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +66,7 @@ impl std::fmt::Debug for AgentDependencies {
 ///
 /// # Errors
 /// The cluster's reason for rejecting the agent's key.
+#[boxed]
 pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Result<(), String> {
     let loans = Arc::new(Loans::load(&dependencies));
     let mut session = Session::new(dependencies.supervisors.clone(), loans.clone());

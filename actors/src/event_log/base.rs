@@ -1,6 +1,11 @@
 //! Compaction snapshots on disk: one file next to the event files, in individually checksummed chunks.
 //!
 //! Invariant: a file gets its final name only when it is complete and durable. The newest one is used.
+//!
+//! A compaction snapshot replaces pruned records. It holds the state at one log index, folded from those records,
+//! and the read model data that later records cannot supply. Replays, rebuilds, backups and nodes that fetch the
+//! log all start from it. A reader takes a hold on the log, so that pruning does not remove the records that it
+//! reads.
 
 use std::fmt;
 use std::io::{self, Read, Write};

@@ -8,6 +8,13 @@
 //! records, never on flush timing. A pruned hash chain starts after the record that its
 //! [compaction snapshot](StoredBase) names, or where it did when it was copied here. Does not contain: the meaning
 //! of records.
+//!
+//! Records are appended to a tail, a full block is compressed into a segment, and a finished segment is named by
+//! its first and last record. The hash covers a digest of the body, and bodies that can contain secrets are in an
+//! envelope, so a body can be erased without breaking the hash chain.
+//!
+//! A node that was down too long installs a snapshot, which says where each hash chain must end. It fetches the
+//! missing blocks from a peer and verifies them. Until then it forwards requests for history to its peers.
 
 mod arrivals;
 mod base;

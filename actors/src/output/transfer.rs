@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +62,7 @@ impl CapturedOutput {
     }
 
     /// Stores the whole output of each of some attempts, and resolves once it is on disk.
+    #[boxed]
     pub async fn store_copies(&self, tenant: TenantId, copies: Vec<(ExecutionId, OutputPage)>) {
         let mut packs: BTreeMap<PackKey, Pack> = BTreeMap::new();
         for (execution, page) in copies {

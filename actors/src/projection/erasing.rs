@@ -2,12 +2,18 @@
 //!
 //! Invariant: events are erased last, and a marker file records completion. Until it exists, an interrupted
 //! erasure is repeated in full.
+//!
+//! The deletion is the last record in the tenant's hash chain, and ends its block. The segments are rewritten with
+//! digests in place of the bodies. A fold skips erased records, which affect no other tenant, but its counters then
+//! differ from those of the replicas. sled and the Raft log can keep deleted data in unused space, so the store
+//! rewrites them at the next start.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::replica::Deletion;
 
@@ -31,6 +37,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the events cannot be written.
+    #[boxed]
     pub async fn is_erased(&self, tenant: TenantId, deletion: Deletion) -> Result<bool, Failure> {
         self.synced(deletion.log_index).await.map_err(Failure::Files)?;
         Ok(self.core().log.is_erased(tenant, deletion.sequence))
@@ -41,6 +48,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if a read or write fails. Safe to retry.
+    #[boxed]
     pub async fn erase(&self, tenant: TenantId, deletion: Deletion) -> Result<bool, Failure> {
         let core = self.core();
         let is_done = self.is_erased(tenant, deletion).await?;

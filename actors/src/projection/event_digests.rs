@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, link};
@@ -49,6 +50,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or an event cannot be read.
+    #[boxed]
     pub async fn event_digest(
         &self,
         tenant: TenantId,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::timestamp::Timestamp;
@@ -33,6 +34,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if events cannot be read, or files cannot be written or removed.
+    #[boxed]
     pub async fn prune_events(&self, before: BTreeMap<TenantId, Timestamp>) -> Result<PrunedEvents, Failure> {
         let outcome = Arc::new(Mutex::new(Ok(PrunedEvents::default())));
         let core = self.core().clone();

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use parking_lot::Mutex;
 
@@ -74,6 +75,7 @@ impl Projections {
     ///
     /// # Errors
     /// When the projections have failed.
+    #[boxed]
     pub async fn missing_ends(&self) -> Result<Vec<DamagedFile>, Arc<Failure>> {
         let core = self.core();
         let (index, heads) = core.machine.read(|state| {
@@ -101,6 +103,7 @@ impl Projections {
     /// # Errors
     /// When there is no intact copy there, or the disk fails. The damage stays open; try another peer, or
     /// again later.
+    #[boxed]
     pub async fn repair(&self, part: DamagedPart, peer: Option<&dyn History>) -> io::Result<Repaired> {
         let core = self.core();
         // The pipeline may be waiting for this repair, and not have seen the state yet.

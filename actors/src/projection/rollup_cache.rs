@@ -9,6 +9,7 @@
 
 use std::ops::Range;
 
+use escapement_boxed::boxed;
 use escapement_domain::codec;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
@@ -192,6 +193,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
+    #[boxed]
     pub async fn collect(
         &self,
         tenant: TenantId,
@@ -321,6 +323,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails, or a row or an event cannot be read.
+    #[boxed]
     pub async fn roll_up(&self, now: Timestamp) -> Result<(), Failure> {
         if !self.complete() {
             return Ok(());

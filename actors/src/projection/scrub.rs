@@ -6,6 +6,7 @@
 
 use std::io;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -64,6 +65,7 @@ impl Projections {
     ///
     /// # Errors
     /// If a read fails for a reason other than damage, or a row is damaged.
+    #[boxed]
     pub async fn scrub(&self, cursor: ScrubCursor, output_expired: Timestamp) -> io::Result<ScrubStep> {
         blocking(self.core(), move |core| match cursor {
             ScrubCursor::Base => scrub_base(core),

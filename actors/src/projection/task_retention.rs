@@ -1,5 +1,6 @@
 //! Prunes the executions of a task that has its own `keep_executions`.
 
+use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
@@ -18,6 +19,7 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
+    #[boxed]
     pub async fn prune_task(
         &self,
         tenant: TenantId,

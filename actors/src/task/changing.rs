@@ -63,7 +63,7 @@ pub fn dry_run(
     client: &Client,
     changes: &TaskChangeRequests,
 ) -> Result<CommandResponse, SubmitError> {
-    let (index, mut replica) = machine.read(|replica| (machine.applied() + 1, replica.clone()));
+    let (index, mut replica) = machine.read(|replica| (machine.applied() + 1, replica.fork()));
     let logged = replica.log_time();
     let stamp = Stamp { at: client.issued_at.max(logged.at), ahead_ms: 0, corrections: logged.corrections };
     for _ in 0..ROUNDS_MAX {

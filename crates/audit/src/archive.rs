@@ -13,6 +13,7 @@ use std::{fmt, io};
 
 use escapement_actors::ports::{Files, Storage};
 use escapement_actors::projection::{EventLog, Failure, HashChainError, StoredBase, checkpoints};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::{ChainHead, Hash};
@@ -276,8 +277,9 @@ impl Archive {
         base: Option<StoredBase>,
         place: Box<dyn Send>,
     ) -> Self {
-        let chains = known.chains.iter().map(|chain| (chain.tenant, (chain.begin, chain.head))).collect();
-        let names = known.chains.iter().map(|chain| (chain.tenant, chain.name.clone())).collect();
+        let chains =
+            known.chains.iter().map(|chain| (chain.tenant, (chain.begin, chain.head))).collect_tree();
+        let names = known.chains.iter().map(|chain| (chain.tenant, chain.name.clone())).collect_tree();
         let log = EventLog::between(storage, chains, base);
         let FetchedLogInfo { whole, state, let_go_through, .. } = *known;
         let has_checkpoints = false;

@@ -4,8 +4,10 @@
 //! runs under cachegrind, which counts instructions. Neither measurement depends on how busy the machine is.
 //! Without valgrind only memory is checked.
 //!
-//! Budgets are for the unoptimized test build, and leave a factor of two or more. `--nocapture` prints the
+//! Budgets are for the unoptimized test build, and leave a margin of 10 % or more. `--nocapture` prints the
 //! measurements.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 #![cfg(target_os = "linux")]
 
@@ -99,7 +101,11 @@ pub fn check(budget: Budget, input: impl FnOnce(&mut Generator) -> String, work:
 fn run_child(command: &mut Command, test: &str, input: &str) -> String {
     let mut file = tempfile::tempfile().expect("a temporary file");
     file.write_all(input.as_bytes()).and_then(|()| file.rewind()).expect("the file is writable");
-    let output = command.args(["--exact", "--nocapture", test]).stdin(file).output().expect("it starts");
+    let output = command
+        .args(["--exact", "--include-ignored", "--nocapture", test])
+        .stdin(file)
+        .output()
+        .expect("it starts");
     let report = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(
         output.status.success(),

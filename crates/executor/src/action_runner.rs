@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor as _, OutputChunk, OutputSink,
 };
+use escapement_boxed::boxed;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::RESULT_BYTES_MAX;
@@ -54,6 +55,7 @@ impl ActionRunner {
     ///
     /// # Errors
     /// A message that says why the action failed.
+    #[boxed]
     pub async fn run_action(&self, tenant: &str, key: &str, action: Action) -> Result<(), String> {
         self.attempt_action(tenant, key, action, TIMEOUT).await.map(drop).map_err(|failure| failure.error)
     }
@@ -62,6 +64,7 @@ impl ActionRunner {
     ///
     /// # Errors
     /// The failure, with the target's status and `Retry-After` if it responded.
+    #[boxed]
     pub async fn attempt_action(
         &self,
         tenant: &str,

@@ -4,6 +4,15 @@
 //! killed. It reaches only what this node's configuration allows, whatever a name resolves to at the time of
 //! the call. Does not contain: retries, or the decision whether and when to run an attempt (the replicated
 //! state decides).
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `offload` | HTTP calls run on the actors' thread, and at high rates on threads of their own |
+//! | `launcher` | starts a program, and collects its artifacts as the program's user. Each program has a guardian process, which comes from a fork server (decision 26) |
+//! | `secrets/substitution` | encodes each value for its position |
+//! | `mask` | searches the output stream for secrets before it is split or truncated |
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod action_runner;
 mod builtin;
@@ -34,16 +43,14 @@ mod users;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::limits::ERROR_BYTES_MAX;
-
-pub use self::action_runner::ActionRunner;
 pub use builtin::{Backups, BuiltinExecutor, Housekeeping, Reports};
 pub use callbacks::{CallbackMessage, CallbackResponse, CallbackStatus, Callbacks};
 pub use container::{ATTEMPT_FILES, ContainerRules, check_container_variable, check_image, check_mount_path};
 pub use descriptors::raise_open_file_limit as take_all_descriptors;
 pub use egress::{Cidr, EgressRefused, EgressRule};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::limits::ERROR_BYTES_MAX;
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
@@ -58,6 +65,8 @@ pub use secrets::{
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;
+
+pub use self::action_runner::ActionRunner;
 
 /// Permissions and settings of a node's executors.
 #[derive(Clone)]

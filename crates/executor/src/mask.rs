@@ -16,11 +16,11 @@ mod stream;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use automaton::Automaton;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Finished};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::{Json, quoted};
 use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
-
-use automaton::Automaton;
 pub(super) use stream::{Ending, MaskedStream};
 
 /// Length of the shortest value, or line of a value, that is masked.
@@ -101,7 +101,10 @@ impl Mask {
         }
         match json {
             Json::Object(fields) => Json::Object(
-                fields.into_iter().map(|(name, value)| (self.text(name), self.json_value(value))).collect(),
+                fields
+                    .into_iter()
+                    .map(|(name, value)| (self.text(name), self.json_value(value)))
+                    .collect_tree(),
             ),
             Json::List(elements) => {
                 Json::List(elements.into_iter().map(|element| self.json_value(element)).collect())

@@ -13,6 +13,7 @@ use actix_http::Protocol;
 use actix_web::body::MessageBody as _;
 use actix_web::http::StatusCode;
 use actix_web::http::header::HeaderMap;
+use escapement_api::problem::{PROBLEM_JSON, Problem};
 use escapement_service::Service;
 use escapement_telemetry::CorrelationId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -21,8 +22,6 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
-
-use super::problem::{PROBLEM_JSON, Problem};
 
 /// The statuses that the parser sends on its own.
 const PARSER_STATUSES: [StatusCode; 3] =

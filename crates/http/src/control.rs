@@ -5,11 +5,11 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 
+use escapement_api::middleware::entry::Shared;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 
 use super::server::ServeError;
-use crate::middleware::entry::Shared;
 
 /// Changes settings of a running server. Cloning is cheap.
 #[derive(Clone)]

@@ -3,21 +3,34 @@
 use std::net::{SocketAddr, TcpListener};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_cors::Cors;
-use actix_http::HttpService;
 use actix_http::error::DispatchError;
-use actix_server::Server;
-use actix_service::{IntoServiceFactory as _, ServiceFactoryExt as _, fn_service, map_config};
+use actix_http::{HttpService, Protocol};
+use actix_server::{GracefulShutdownSignal, Server};
+use actix_service::boxed::{self, BoxService, rc_service};
+use actix_service::{
+    IntoServiceFactory as _, Service as _, ServiceFactory as _, ServiceFactoryExt as _, fn_factory,
+    fn_service,
+};
 use actix_web::dev::AppConfig;
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, IF_MATCH, LOCATION, RETRY_AFTER};
-use actix_web::middleware::{Condition, from_fn};
-use actix_web::{App, web};
+use actix_web::middleware::Condition;
+use actix_web::web;
+use escapement_api::OnceLink;
+pub use escapement_api::ServeError;
+use escapement_api::middleware::authentication::Admission;
+use escapement_api::middleware::entry::{CORRELATION_ID, Shared};
+use escapement_api::middleware::forwarding::Forwarder;
+use escapement_api::request::IDEMPOTENCY_KEY;
+use escapement_api::site::Site;
+use escapement_dashboard::{Dashboard, OpenPages};
 use escapement_executor::Cidr;
+use escapement_security::Keys;
 use escapement_security::reloadable::Reloadable;
-use escapement_security::{Keys, TlsError};
 use escapement_service::Service;
 use escapement_telemetry::{Metrics, Spans};
 use reqwest::Url;
@@ -25,15 +38,10 @@ use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+use super::application::{RESOURCES, application};
 use super::connection::Connection;
 use super::control::ServerControl;
-use super::dashboard::{OnceLink, OpenPages};
-use super::request::IDEMPOTENCY_KEY;
-use super::router;
-use crate::middleware::authentication::Admission;
-use crate::middleware::entry::{CORRELATION_ID, Shared, handle_request};
-use crate::middleware::forwarding::Forwarder;
-use crate::site::Site;
+use super::http2;
 
 /// Seconds that open requests get to finish on shutdown.
 const GRACE_SECONDS: u64 = 10;
@@ -94,20 +102,6 @@ impl Default for ServeOptions {
             identity_provider: None,
         }
     }
-}
-
-/// Why the server could not start.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// A listener cannot be used.
-    #[error("cannot serve: {0}")]
-    Listener(#[from] std::io::Error),
-    /// The certificates of the other nodes cannot be checked.
-    #[error(transparent)]
-    Authorities(#[from] TlsError),
-    /// The HTTP client for other nodes or for an identity provider cannot be built.
-    #[error("cannot create an HTTP client: {0}")]
-    Client(#[from] reqwest::Error),
 }
 
 /// A running server.
@@ -200,8 +194,7 @@ pub fn serve_linked(
     let admission = Admission::new(&service, keys, options.requests_per_second, options.once);
     admission.trust_proxies(options.trusted_proxies);
     let forwarder = Forwarder::new(options.authorities.filter(|_| tls.is_some()).as_deref())?;
-    let site = Site::new(options.public_url.as_ref(), tls.is_some());
-    let connection_service = Arc::new(service.clone());
+    let site = Site::new(options.public_url.as_ref(), tls.is_some(), &RESOURCES);
     let shared = web::Data::new(Shared {
         service,
         admission,
@@ -210,7 +203,7 @@ pub fn serve_linked(
         forwarder,
         site,
         shards,
-        open_pages: OpenPages::default(),
+        pages: Box::new(Dashboard),
         #[cfg(feature = "oidc")]
         identity_provider: Reloadable::new(options.identity_provider),
     });
@@ -228,35 +221,61 @@ pub fn serve_linked(
         .shutdown_timeout(GRACE_SECONDS)
         .disable_signals();
     let stopping = server.graceful_shutdown_signal();
+    let worker = Worker { shared, open_pages: web::Data::default(), origins, tls, address, stopping };
     let server = server.listen("api", listener, move || {
-        let app = App::new().app_data(shared.clone()).configure(router::configure);
-        let app = app.wrap(from_fn(handle_request)).wrap(cors(origins.as_ref()));
-        let app = app.into_factory().map_err(|error: actix_web::Error| error.error_response());
-        let stopping = stopping.clone();
-        let http = HttpService::build()
+        let worker = worker.clone();
+        fn_factory(move || worker.clone().start())
+    })?;
+    Ok(watch(server.run(), address, control))
+}
+
+/// What each worker thread builds its application from.
+#[derive(Clone)]
+struct Worker {
+    shared: web::Data<Shared>,
+    open_pages: web::Data<OpenPages>,
+    origins: Option<Reloadable<Vec<String>>>,
+    tls: Option<TlsAcceptor>,
+    address: SocketAddr,
+    stopping: GracefulShutdownSignal,
+}
+
+impl Worker {
+    /// Returns the service that serves each connection with its protocol.
+    async fn start(self) -> Result<BoxService<TcpStream, (), DispatchError>, ()> {
+        let Self { shared, open_pages, origins, tls, address, stopping } = self;
+        let service = Arc::new(shared.service.clone());
+        let app = application(shared, open_pages).wrap(cors(origins.as_ref())).into_factory();
+        let app = app.map(|response| response.map_into_boxed_body().into()).map_err(Into::into);
+        let app: http2::Application = rc_service(app.new_service(AppConfig::default()).await?);
+        let (http1_app, http1_stopping) = (app.clone(), stopping.clone());
+        let http1 = HttpService::build()
             .graceful_shutdown_signal(move || {
-                let stopping = stopping.clone();
+                let stopping = http1_stopping.clone();
                 async move { stopping.notified().await }
             })
             .keep_alive(KEEP_ALIVE)
             .client_request_timeout(HEAD_TIMEOUT)
             .client_disconnect_timeout(LINGER)
             .local_addr(address)
-            .finish(map_config(app, |()| AppConfig::default()));
-        let tls = tls.clone();
-        let service = connection_service.clone();
-        fn_service(move |stream: TcpStream| {
-            let tls = tls.clone();
-            let service = service.clone();
-            let from = stream.peer_addr().ok();
+            .h1(fn_service(move |request| http1_app.call(request)));
+        let http1 = Rc::new(http1.new_service(()).await?);
+        Ok(boxed::service(fn_service(move |stream: TcpStream| {
+            let (tls, service, stopping) = (tls.clone(), service.clone(), stopping.clone());
+            let (app, http1) = (app.clone(), http1.clone());
             async move {
-                let accepted = Connection::accept(stream, tls, service).await;
-                accepted.map(|(connection, protocol)| (connection, protocol, from)).map_err(DispatchError::Io)
+                let peer = stream.peer_addr().ok();
+                match Connection::accept(stream, tls, service).await? {
+                    (connection, Protocol::Http2) => {
+                        // Boxed, so that an idle HTTP/1.1 connection does not pay for the size of this future.
+                        Box::pin(http2::serve(connection, peer, app, KEEP_ALIVE, stopping.notified())).await;
+                        Ok(())
+                    }
+                    (connection, _) => http1.call((connection, peer)).await,
+                }
             }
-        })
-        .and_then(http)
-    })?;
-    Ok(watch(server.run(), address, control))
+        })))
+    }
 }
 
 /// Drives a server in the background.

@@ -18,6 +18,7 @@ use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_actors::worker::{LEASE, Leases, LeasesDependencies, default_lease};
+use escapement_boxed::boxed;
 use escapement_domain::command::WorkerCapabilities;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::schedule::zone_data_version;
@@ -193,6 +194,7 @@ impl Node {
     ///
     /// # Errors
     /// [`AssemblyError`]; nothing is left running.
+    #[boxed(?Send)]
     pub async fn start(dependencies: NodeDependencies) -> Result<Self, AssemblyError> {
         let lease = default_lease(dependencies.raft.election_max);
         Self::start_with_lease(dependencies, lease).await
@@ -202,6 +204,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::start`].
+    #[boxed(?Send)]
     pub async fn start_with_lease(
         dependencies: NodeDependencies,
         lease: Duration,
@@ -290,6 +293,7 @@ impl Node {
     }
 
     /// Resolves with the reason when the node can no longer be trusted; the process must then end.
+    #[boxed]
     pub async fn failed(&self) -> String {
         tokio::select! {
             failure = self.group.failed() => failure.to_string(),
@@ -300,6 +304,7 @@ impl Node {
 
     /// Shuts down gracefully: drains running attempts until the timeout and hands back the rest, transfers
     /// leadership, and syncs everything to disk.
+    #[boxed]
     pub async fn stop(self, drain_timeout: Duration) {
         tokio::select! {
             () = self.dispatcher.drain(drain_timeout) => {}

@@ -4,6 +4,8 @@
 //! the replicated log, and the loops that the leader runs.
 //!
 //! Does not contain: configuration files, HTTP, or signals.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod alerter;
 pub mod assembly;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
 use escapement_actors::ports::Leader;
+use escapement_boxed::boxed;
 use escapement_domain::command::Report;
 use escapement_domain::response::CommandResponse;
 use escapement_raft::{Damage, Group, Recovery, Repaired, StoragePart};
@@ -77,6 +78,7 @@ pub fn publish_damage(group: &Group, unrepaired: &[Damage], metrics: &Metrics) {
 }
 
 /// Records repairs, and keeps the metrics current during a recovery, for as long as the node runs.
+#[boxed]
 pub async fn record_recoveries(group: Group, repairs: Repairs, metrics: Metrics) {
     let mut recovery = group.recovery();
     recovery.mark_changed();

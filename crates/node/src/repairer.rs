@@ -2,6 +2,9 @@
 //!
 //! A node without peers cannot fetch anything. It refuses to start on damage that it cannot rebuild, but
 //! keeps running on damage that it finds later: its tasks do not depend on old events.
+//!
+//! A replacement is installed only if its last hash is the one from which the local hash chain continues. `repairs`
+//! records each repair in the audit log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,6 +13,7 @@ use std::time::Duration;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{History, Log as _};
 use escapement_actors::projection::{DamagedFile, DamagedPart, Projections, Repaired};
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
 use escapement_raft::{Group, Transport};
@@ -168,6 +172,7 @@ impl Repairer {
 
     /// Repairs for as long as the node runs. Returns, with the reason, only when the node cannot work without
     /// an operator's help.
+    #[boxed]
     pub async fn run(mut self) -> String {
         let mut delay = 1_u32;
         let mut waited = 0_u32;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::ports::{Clock as _, Entropy as _};
+use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
@@ -162,6 +163,7 @@ impl Repairs {
 
     /// Submits finished repairs for as long as the node runs. They stay pending without a leader, and below
     /// format 16.
+    #[boxed]
     pub async fn keep_submitting(self, service: Service, node: NodeId) {
         loop {
             for (path, Pending { repair, at, is_finished }) in self.pending() {

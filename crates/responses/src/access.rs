@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_service::access::input::SecretScope;
 use escapement_service::{ApiKeyView, DisabledUserView, RevokedTokenView, SecretView};
 use serde::{Deserialize, Serialize};
@@ -114,7 +115,7 @@ impl From<SecretView> for Secret {
     fn from(view: SecretView) -> Self {
         let labels = view.scope.labels.iter().filter_map(|label| label.split_once('='));
         let scope = SecretScope {
-            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_tree(),
             owners: view.scope.owners.clone(),
         };
         Self {
@@ -131,7 +132,7 @@ impl From<ApiKeyView> for ApiKey {
     fn from(view: ApiKeyView) -> Self {
         let by_name = |labels: &[std::sync::Arc<str>]| -> BTreeMap<String, String> {
             let pairs = labels.iter().filter_map(|label| label.split_once('='));
-            pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+            pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_tree()
         };
         Self {
             name: view.name.to_string(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::agent::{self as domain, Labels, is_node_host};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Programs;
 use escapement_formats::string_enum;
 use escapement_service::agents::{AgentAttemptView, AgentView};
@@ -157,5 +158,5 @@ impl From<AgentAttemptView> for AgentAttempt {
 }
 
 fn owned(labels: &Labels) -> BTreeMap<String, String> {
-    labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect_tree()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
 use escapement_formats::string_enum;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
@@ -447,7 +448,7 @@ impl From<OutputLine> for LogLine {
 impl From<ExecutionCounts> for Counts {
     fn from(counts: ExecutionCounts) -> Self {
         let by_status: BTreeMap<String, u64> =
-            counts.by_status.iter().map(|(status, count)| (status.name().into(), *count)).collect();
+            counts.by_status.iter().map(|(status, count)| (status.name().into(), *count)).collect_tree();
         let of = |name: &str| by_status.get(name).copied().unwrap_or(0);
         Self {
             queue_depth: of("queued"),

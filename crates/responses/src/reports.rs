@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_service::reports::statistics;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -113,7 +114,11 @@ impl From<statistics::ExecutionAggregates> for Metrics {
             lateness_ms: metrics.lateness().map(Spread::from),
             cpu_seconds: metrics.usage.map(|used| Duration::from_millis(used.cpu_ms).as_secs_f64()),
             peak_memory_bytes: metrics.usage.map(|used| used.peak_memory_bytes),
-            counts: metrics.by_status().into_iter().map(|(status, count)| (status.into(), count)).collect(),
+            counts: metrics
+                .by_status()
+                .into_iter()
+                .map(|(status, count)| (status.into(), count))
+                .collect_tree(),
         }
     }
 }

@@ -4,6 +4,8 @@
 //! Invariants: a token's algorithm is determined by the type of the verifying key, never by the token. A
 //! token without an expiry, tenant or subject is rejected. An error reveals only what the client can fix.
 //! Does not contain: HTTP, or key sources other than files.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod address;
 pub mod agent_credentials;
@@ -32,16 +34,14 @@ pub use address::is_safe;
 pub use api_key::ApiKeyText;
 pub use cluster_key::{ClusterKey, is_signed_by};
 pub use code::{code_of, is_code_of};
-pub use data_key::DataKeyManager;
-pub use data_key::DataKeys;
+pub use data_key::{DataKeyManager, DataKeys};
 pub use jwt_provider::install_jwt_provider;
 pub use keys::{InvalidKey, KEY_BYTES_MAX, KeyError, KeyRefresh, Keys, TrustSettings};
 pub use open_id::{OidcUser, OidcUserError, OpenId, TenantMapping, UserClaims};
 pub use permission::{CustomRole, CustomRoles, Denied, Permission, Role};
 pub use reference::{Reference, is_secret_name, references, secrets_named};
 pub use secret_file::{create_secret, random_secret, write_secret};
-pub use tls::certificates;
-pub use tls::{CertificateFiles, Identity, PeerTls, TlsError, api_server_config};
+pub use tls::{CertificateFiles, Identity, PeerTls, TlsError, api_server_config, certificates};
 pub use token::{Claims, MintError, Principal, SUBJECT_BYTES_MAX, TokenError, bearer};
 pub use vault::{InvalidMasterKeys, KeyId, Vault, VaultError};
 pub use wrapped_key::{WrappedKeys, WrappedKeysError};

@@ -6,6 +6,31 @@
 //!
 //! Invariants: a change is acknowledged only after this node has applied it, so the next read here sees it;
 //! reads are linearizable unless the caller opts out. Does not contain: HTTP, wire formats, domain rules.
+//!
+//! Each feature has a folder, with the same name in the crates for responses, the API and the CLI.
+//!
+//! | folder | covers |
+//! | --- | --- |
+//! | `tasks` | creating, changing, listing and applying definitions |
+//! | `executions` | executions, attempts, output, artifacts, dead letters |
+//! | `test_results` | the cases of JUnit reports, merged from artifacts |
+//! | `schedules` | calendars, single occurrences, backfills, forecasts, explanations |
+//! | `workflows` | runs of chains and workflows, approvals, published events |
+//! | `timers` | setting, cancelling and listing timers |
+//! | `hooks` | inbound webhooks |
+//! | `workers` | workers, leases, callbacks |
+//! | `agents` | join tokens, agents, and the requests that agents send |
+//! | `limits` | pools, concurrency limits, circuit breakers, queues, quotas |
+//! | `notifications`, `alerts` | notification rules, messages and channels; alert rules on metrics |
+//! | `monitors` | jobs that run elsewhere and report by pings |
+//! | `reports` | statistics and compliance reports |
+//! | `secrets` | secrets, their scopes, master keys |
+//! | `access` | API keys, revoked tokens, disabled users, tenants |
+//! | `shards` | the link between clusters, the directory of tenants, moves, exports and imports |
+//! | `audit` | events, hash chains, legal holds |
+//! | `cluster` | membership, configuration, backups |
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod access;
 pub mod agents;
@@ -49,13 +74,12 @@ use escapement_actors::intent::SubmitError;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{Clock, Entropy, Leader, Log};
 use escapement_actors::queue_watch::QueueWatch;
+use escapement_boxed::boxed;
 use escapement_domain::replica::schedule_index::ScheduleIndex;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_security::Vault;
 use escapement_security::reloadable::Reloadable;
-
-use self::notifications::Messenger;
 
 pub use self::access::api_keys::{ApiKeyInput, ApiKeyView};
 pub use self::access::revoked_tokens::RevokedTokenView;
@@ -74,6 +98,7 @@ pub use self::limits::gates::{Claimant, GateKind, GateView};
 pub use self::limits::queues::QueueView;
 pub use self::limits::quotas::QuotaView;
 pub use self::monitors::pings::Signal;
+use self::notifications::Messenger;
 pub use self::notifications::service::{NotificationInput, NotificationView, ProblemView};
 pub use self::read_models::{Outputs, ReadModels};
 pub use self::schedules::backfills::BackfillView;
@@ -84,8 +109,7 @@ pub use self::schedules::upcoming::Upcoming;
 pub use self::secrets::key_rotation::{KeyRotation, UndecryptableValue};
 pub use self::secrets::scopes::secret_guard;
 pub use self::secrets::service::{SecretChange, SecretView, secret_source};
-pub use self::tasks::apply::AppliedTasks;
-pub use self::tasks::apply::TaskChanges;
+pub use self::tasks::apply::{AppliedTasks, TaskChanges};
 pub use self::tasks::batch::TaskChangeError;
 pub use self::tasks::bulk::{BulkItem, BulkOutcome};
 pub use self::tasks::by_name::{PlannedChange, PlannedTask};
@@ -209,6 +233,7 @@ impl Service {
     ///
     /// # Errors
     /// A message that says what is missing.
+    #[boxed]
     pub async fn ready(&self) -> Result<(), &'static str> {
         if self.deps.cluster.is_recovering() {
             return Err("this node is recovering lost data from its peers");

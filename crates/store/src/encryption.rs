@@ -2,6 +2,9 @@
 //!
 //! They are created when a node first runs on it with a master key. From then on nothing in the directory can
 //! be read without that key. Does not contain: the encryption itself, see [`DataKeys`].
+//!
+//! The actors and the Raft log each use the keys through a `Cipher` port. Events and output are encrypted under
+//! per-tenant keys, which are destroyed with the tenant. Data is decrypted before it is sent to another node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

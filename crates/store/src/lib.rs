@@ -5,6 +5,8 @@
 //! is durable; a record that fails its checksum is never skipped, but is an error that names its tree and
 //! key; nothing is written after the first failed write or sync. Does not contain: the meaning of keys and
 //! values.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod conformance;
 mod database;
@@ -14,8 +16,11 @@ mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod journal;
+#[doc(hidden)]
+pub mod key_command;
 mod key_copies;
 mod leaves;
+mod master_key;
 mod memory;
 mod memtable;
 mod merger;
@@ -37,6 +42,7 @@ pub use files::{
     ArchiveLocation, ArtifactStoreOptions, DiskArtifacts, DiskFiles, MemoryFiles, files_conformance,
 };
 pub use key_copies::repair_key_copies;
+pub use master_key::{MASTER_KEY_VARIABLE, MasterKeyError, MasterKeySource};
 pub use memory::MemoryStorage;
 pub use opening::{OpenError, StorageOptions};
 pub use quarantine::erase_quarantine;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{Cipher as _, Files, Storage as _, Tree, Write};
 use escapement_actors::projection::{encrypt_files, invalidate_output_index, rewrite_base};
+use escapement_boxed::boxed;
 use escapement_raft::DataDirectory;
 use escapement_security::DataKeys;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -51,6 +52,7 @@ fn disk_error(what: &'static str) -> impl Fn(io::Error) -> RewriteError {
 ///
 /// # Errors
 /// [`RewriteError`].
+#[boxed]
 pub async fn encrypt_at_rest(directory: DataDirectory, keys: &DataKeys) -> Result<(), RewriteError> {
     let data = directory.path().to_owned();
     let directory = directory.encrypted_with(DataKeys::of_log(Some(keys)));
@@ -75,6 +77,7 @@ pub fn mark_residual_data(data: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// [`RewriteError`]; the marker then stays.
+#[boxed]
 pub async fn remove_residual_data(
     directory: &DataDirectory,
     keys: Option<&DataKeys>,

@@ -1,6 +1,8 @@
 //! A node's telemetry: logs, metrics, traces and correlation ids.
 //!
 //! Invariant: telemetry never changes the node's behaviour, and a telemetry failure never fails an operation.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod agents;
 mod correlation;
@@ -15,8 +17,7 @@ mod released;
 mod trace;
 
 pub use correlation::CorrelationId;
-pub use logging::is_level_overridden;
-pub use logging::{LogFormat, LoggingError, change_level, check_filter, start_logging};
+pub use logging::{LogFormat, LoggingError, change_level, check_filter, is_level_overridden, start_logging};
 pub use metrics::{HttpLabels, Metrics, Outcome, OutcomeLabels, SpanOutcome, StatusClass};
 pub use orderly_stop::begin_orderly_stop;
 pub use trace::{

@@ -72,33 +72,41 @@ fn parse_filter(name: &'static str, text: &str) -> Result<EnvFilter, LoggingErro
     EnvFilter::builder().parse(directives).map_err(|_| error())
 }
 
-/// Modules of release 0.1.0, and the targets under which their code logs now.
+/// Modules of earlier releases, and the targets under which their code logs now. Later rows also apply to the results of
+/// earlier ones.
 const MOVED_TARGETS: &[(&str, &str)] = &[
-    ("alert", "escapement_service::alerts"),
-    ("audit", "escapement_audit"),
-    ("backup", "escapement_audit::backup"),
-    ("executor", "escapement_executor"),
-    ("http", "escapement_http"),
-    ("node", "escapement_node"),
-    ("node", "escapement::runtime"),
-    ("notification", "escapement_service::notifications"),
-    ("report", "escapement_service::reports"),
-    ("security", "escapement_security"),
-    ("service", "escapement_service"),
-    ("store", "escapement_store"),
-    ("telemetry", "escapement_telemetry"),
+    ("escapement::alert", "escapement_service::alerts"),
+    ("escapement::audit", "escapement_audit"),
+    ("escapement::backup", "escapement_audit::backup"),
+    ("escapement::executor", "escapement_executor"),
+    ("escapement::http", "escapement_http"),
+    ("escapement::node", "escapement_node"),
+    ("escapement::node", "escapement::runtime"),
+    ("escapement::notification", "escapement_service::notifications"),
+    ("escapement::report", "escapement_service::reports"),
+    ("escapement::security", "escapement_security"),
+    ("escapement::service", "escapement_service"),
+    ("escapement::store", "escapement_store"),
+    ("escapement::telemetry", "escapement_telemetry"),
+    ("escapement::agent", "escapement_agent"),
+    ("escapement::command_line", "escapement_cli"),
+    ("escapement_http::api", "escapement_api::handlers"),
+    ("escapement_http::dashboard", "escapement_dashboard"),
+    ("escapement_http", "escapement_api"),
+    ("escapement_http", "escapement_dashboard"),
 ];
 
 /// Adds a directive for each one that names a moved module, so that existing configuration keeps its effect.
 fn with_moved_targets(text: &str) -> String {
-    let mut directives = text.to_owned();
-    for path in text.split(',').filter_map(|directive| directive.trim().strip_prefix("escapement::")) {
-        let (module, rest) = path.split_at(path.find([':', '[', '=']).unwrap_or(path.len()));
-        for (_, target) in MOVED_TARGETS.iter().filter(|(old, _)| *old == module) {
-            directives.extend([",", target, rest]);
-        }
+    let mut directives: Vec<String> = text.split(',').map(|directive| directive.trim().to_owned()).collect();
+    for (old, new) in MOVED_TARGETS {
+        let rests = directives.iter().filter_map(|directive| directive.strip_prefix(old));
+        let whole_names = rests.filter(|rest| rest.is_empty() || rest.starts_with([':', '[', '=']));
+        let added: Vec<String> = whole_names.map(|rest| format!("{new}{rest}")).collect();
+        // The last directive for a target wins, and that should be one that the user wrote.
+        directives.splice(..0, added);
     }
-    directives
+    directives.join(",")
 }
 
 /// Starts logging to standard error for this process.
@@ -161,6 +169,7 @@ mod tests {
         let subscriber = tracing_subscriber::fmt().with_env_filter(filter).finish();
         tracing::subscriber::with_default(subscriber, || {
             assert!(tracing::enabled!(target: "escapement_http::server", tracing::Level::DEBUG));
+            assert!(tracing::enabled!(target: "escapement_api::middleware", tracing::Level::DEBUG));
             assert!(tracing::enabled!(target: "escapement::runtime::run", tracing::Level::TRACE));
             assert!(!tracing::enabled!(target: "escapement_store", tracing::Level::INFO));
         });

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
+use escapement_boxed::boxed;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

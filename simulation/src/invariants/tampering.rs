@@ -396,6 +396,7 @@ const ALTERATIONS: [Alteration; 64] = [
 const GOOD_RUNS: RangeInclusive<u64> = 1..=24;
 
 #[test]
+#[ignore = "long"]
 fn every_invariant_detects_its_alterations_and_passes_a_good_run() {
     let alterations = [&ALTERATIONS[..], &work::ALTERATIONS].concat();
     let altered = |name: &str| alterations.iter().chain(&timers::ALTERATIONS).any(|(of, ..)| *of == name);

@@ -25,6 +25,7 @@ fn monitors_keep_their_invariants_under_faults() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_invariant_of_monitors_finds_its_planted_bug() {
     for (bug, invariant) in [
         (Bug::PingCountsAhead, "ping-period"),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_actors::dispatcher::Dispatcher;
 use escapement_actors::machine::Machine;
+use escapement_agent::HostSettings;
 use escapement_http::ServerControl;
 use escapement_security::{DataKeys, Keys, Vault};
 use escapement_service::Service;
@@ -14,10 +15,10 @@ use escapement_telemetry::change_level;
 use tokio::sync::watch;
 
 use super::changes::Changes;
-use crate::agent::HostSettings;
 use crate::config::{Config, MasterKeySource, NodeConfig};
 use crate::runtime::certificates::Certificates;
 use crate::runtime::environment::offers;
+use crate::runtime::host::host_settings;
 
 /// Keys for which the HTTP client of attempts is rebuilt.
 const HTTP_CLIENT: [&str; 4] =
@@ -87,7 +88,7 @@ impl Components {
         rules.apply();
         self.service.cluster_service().set_process_rules(execution.programs.clone());
         self.dispatcher.reconfigure(execution.slots, offers(execution));
-        self.host.send_replace(HostSettings::of_node(execution));
+        self.host.send_replace(host_settings(execution));
         self.sender.set_mail_server(mail);
         self.keys.set_trusted(next.trusted.clone());
         self.server.trust_proxies(next.trusted_proxies.clone());

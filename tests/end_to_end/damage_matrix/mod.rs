@@ -143,11 +143,13 @@ fn a_single_node_recovers_or_names_the_remedy() {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_of_three_nodes_recovers_or_names_the_remedy() {
     run_matrix(Shape::ThreeNodes);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_damaged_node_and_a_stale_one_lose_nothing_while_the_third_is_down() {
     run_matrix(Shape::OneDown);
 }

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::api::Api;
 use super::disk::Disk;
 use super::node::Node;
-use super::ports::{Permit, free_port};
+use super::ports::free_port;
 use super::program::{command, escapement, run_cli};
 use super::wait::{eventually, now_ms, until};
 
@@ -70,7 +70,6 @@ pub(crate) struct Cluster {
     settings: Settings,
     directory: TempDir,
     token: String,
-    _permit: Permit,
 }
 
 impl Cluster {
@@ -83,8 +82,7 @@ impl Cluster {
     /// Starts nodes with settings.
     #[track_caller]
     pub(crate) fn start_with(size: u64, settings: Settings) -> Self {
-        let permit = Permit::of(usize::try_from(size).expect("a small number") + 1);
-        let mut cluster = Self::prepare("end-to-end", size, settings, permit);
+        let mut cluster = Self::prepare("end-to-end", size, settings);
         cluster.launch_stopped();
         cluster.await_ready();
         cluster
@@ -92,7 +90,7 @@ impl Cluster {
 
     /// Writes the keys and the configuration, and starts no node.
     #[track_caller]
-    pub(super) fn prepare(name: &'static str, size: u64, settings: Settings, permit: Permit) -> Self {
+    pub(super) fn prepare(name: &'static str, size: u64, settings: Settings) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         for name in ["jwt.key", "master.key"] {
             fs::write(directory.path().join(name), SECRET).expect("written");
@@ -109,7 +107,6 @@ impl Cluster {
             settings,
             directory,
             token,
-            _permit: permit,
         };
         cluster.token = cluster.mint("ann", "acme", &["admin", "cluster-admin"]);
         cluster.write_configuration();

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::api::Api;
 use super::disk::Disk;
 use super::node::Node;
-use super::ports::{Permit, free_port};
+use super::ports::free_port;
 use super::program::{PROGRAM, command};
 
 /// A development node in its own temporary directory.
@@ -19,7 +19,6 @@ pub(crate) struct Development {
     pub(crate) node: Node,
     pub(crate) address: SocketAddr,
     directory: TempDir,
-    _permit: Permit,
 }
 
 impl Development {
@@ -32,11 +31,10 @@ impl Development {
     /// Starts a node with a customized command, and waits until it is ready.
     #[track_caller]
     pub(crate) fn start_as(customize: impl FnOnce(Command) -> Command) -> Self {
-        let permit = Permit::of(1);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let node = launch(address, &directory, customize);
-        let mut development = Self { node, address, directory, _permit: permit };
+        let mut development = Self { node, address, directory };
         development.node.await_ready();
         development
     }

@@ -14,3 +14,14 @@ pub(crate) fn skip(reason: &str) {
     assert!(std::env::var_os("CI").is_none(), "a check cannot run in CI: {reason}");
     notice(&format!("SKIPPED: {reason}"));
 }
+
+/// Whether a program is on the `PATH`. If not, this [reports](skip) it.
+#[track_caller]
+pub(crate) fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_found = std::env::split_paths(&path).any(|directory| directory.join(program).is_file());
+    if !is_found {
+        skip(&format!("{program} is not installed"));
+    }
+    is_found
+}

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::cluster::{Cluster, Settings};
-use super::ports::Permit;
 use super::wait::{eventually, until};
 
 /// The name of the shard that is the directory.
@@ -42,10 +41,8 @@ impl Shards {
     /// Two clusters that are neither linked nor started.
     #[track_caller]
     pub(crate) fn prepare(size: u64, settings: Settings) -> Self {
-        // One permit covers both, because tests that each held half of theirs would deadlock.
-        let permit = Permit::of(2 * usize::try_from(size).expect("a small number") + 1);
-        let east = Cluster::prepare(EAST, size, settings.clone(), permit);
-        Self { east, west: Cluster::prepare(WEST, size, settings, Permit::of(0)) }
+        let east = Cluster::prepare(EAST, size, settings.clone());
+        Self { east, west: Cluster::prepare(WEST, size, settings) }
     }
 
     /// Writes `link.key` and the section `[shards]` with these additional lines, for nodes started from now on.

@@ -5,6 +5,14 @@
 //! task recalls the loan, and the cluster takes over when the host has returned it.
 //!
 //! Invariant: a lent occurrence gets exactly one outcome, or is returned without having started.
+//!
+//! 1. On a heartbeat, the node proposes a loan of the coming instants (the service's `agents/gateway/loans`), and
+//!    responds with them and the order.
+//! 2. The agent stores the loan in its ledger. When an instant is due, it stores its decision, and then starts a
+//!    supervisor.
+//! 3. The wheel passes the same instant without firing it.
+//! 4. A later heartbeat reports the decision, and `apply` records the execution or the skip. Output and result
+//!    follow as for any attempt.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -221,7 +221,7 @@ impl<'a> ApplyContext<'a> {
         work: impl FnOnce(&mut Self) -> Result<T, Rejection>,
     ) -> Result<T, Rejection> {
         let window = std::mem::take(&mut self.replica.window);
-        let before = self.replica.clone();
+        let before = self.replica.fork();
         let recorded = self.records.len();
         let outcome = work(self);
         if outcome.is_err() {

@@ -9,6 +9,19 @@
 //! reports a remainder.
 //!
 //! Does not contain: side effects. Nothing is started, sent or stored here.
+//!
+//! | modules | purpose |
+//! | --- | --- |
+//! | `apply`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
+//! | `placement/`, `limits`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
+//! | `agents/` | the registry of agents, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
+//! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
+//! | `window` | cached responses for repeated commands |
+//! | `changing` | atomic changes of several tasks |
+//! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
+//! | `calendars`, `backfills`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
+//! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
+//! | `snapshot`, `restoring`, `tenants` | snapshots, settling a state that was restored from a backup, and deleting a tenant |
 
 pub mod agents;
 pub mod alerts;
@@ -58,21 +71,8 @@ mod users;
 pub mod window;
 mod workers;
 
-pub use quotas::QuotaUsage;
-pub use tenants::Deletion;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
-
-use crate::codec;
-use crate::configuration::Settings;
-use crate::execution::state::Execution;
-use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::record::ChainHead;
-use crate::task::state::Task;
-use crate::timestamp::{Span, Timestamp};
 
 use alerts::Alerts;
 use backfills::Backfill;
@@ -90,13 +90,23 @@ use monitors::Monitors;
 use notifications::Notifications;
 use placement::{Condition, Queue, Workers};
 use publications::Publications;
+pub use quotas::QuotaUsage;
 use quotas::Quotas;
 use security::Security;
+use serde::{Deserialize, Serialize};
 use slots::Slots;
+pub use tenants::Deletion;
 use users::UsageCounts;
 use window::Window;
 
+use crate::codec;
+use crate::configuration::Settings;
+use crate::execution::state::Execution;
+use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use crate::record::ChainHead;
 pub use crate::released::in_replica::*;
+use crate::task::state::Task;
+use crate::timestamp::{Span, Timestamp};
 
 /// The name of the tenant to which the cluster's own events belong; no client can carry it.
 pub const CLUSTER_TENANT: &str = "$cluster";
@@ -224,6 +234,13 @@ impl Default for Replica {
 }
 
 impl Replica {
+    /// A copy. `clone` is compiled again in every crate that calls it, together with that of about 120 kinds of maps.
+    #[inline(never)]
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        self.clone()
+    }
+
     /// The latest timestamp that a leader logged. It decreases only when a clock that ran ahead is corrected.
     #[must_use]
     pub fn logged(&self) -> Timestamp {

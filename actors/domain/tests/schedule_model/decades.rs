@@ -283,6 +283,7 @@ fn check_zones(zones: [(Tz, i32); 8], seed: u8) {
 }
 
 #[test]
+#[ignore = "long"]
 fn schedules_in_europe_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() {
     let zones = [
         (Tz::Europe__Berlin, 2020),
@@ -300,6 +301,7 @@ fn schedules_in_europe_are_due_when_a_walk_over_ten_years_of_minutes_finds_them(
 }
 
 #[test]
+#[ignore = "long"]
 fn schedules_in_africa_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() {
     let zones = [
         // Summer time is suspended for Ramadan; since 2018 winter time is kept for Ramadan alone.
@@ -317,6 +319,7 @@ fn schedules_in_africa_are_due_when_a_walk_over_ten_years_of_minutes_finds_them(
 }
 
 #[test]
+#[ignore = "long"]
 fn schedules_in_america_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() {
     let zones = [
         (Tz::America__New_York, 2003),
@@ -335,6 +338,7 @@ fn schedules_in_america_are_due_when_a_walk_over_ten_years_of_minutes_finds_them
 }
 
 #[test]
+#[ignore = "long"]
 fn schedules_in_asia_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() {
     let zones = [
         // At midnight.
@@ -353,6 +357,7 @@ fn schedules_in_asia_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() 
 }
 
 #[test]
+#[ignore = "long"]
 fn schedules_in_oceania_are_due_when_a_walk_over_ten_years_of_minutes_finds_them() {
     let zones = [
         // By half an hour.

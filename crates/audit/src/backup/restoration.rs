@@ -2,7 +2,8 @@
 //!
 //! The state is loaded into a state machine without a Raft log. The new directory's read models fetch the
 //! events from the file as they would from a peer. Work that the original cluster may have done since is
-//! settled with ordinary records. A single-node group is then bootstrapped from the resulting state.
+//! settled with ordinary records. A single-node group is then bootstrapped from the resulting state, at the
+//! index of the old log, so that the hash chains continue.
 //!
 //! Invariants: the node that starts on the directory has all events that the state depends on; an unfinished
 //! directory is rejected at startup. Does not contain: the node's configuration.
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{Files, History, Storage};
 use escapement_actors::projection::{Failure, Merged, Projections, Replayed, Until, fold};
+use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
@@ -109,6 +111,7 @@ pub struct RestoreTarget<'a> {
 ///
 /// # Errors
 /// [`RestoreError`].
+#[boxed(?Send)]
 pub async fn restore(
     backup: Backup,
     options: &RestoreOptions,

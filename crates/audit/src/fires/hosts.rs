@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::projection::Reason;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
@@ -180,7 +181,7 @@ impl HostLedger {
     pub fn of(fires: &[Fire]) -> Option<Self> {
         let runs =
             fires.iter().filter(|fire| fire.hosts.is_some()).filter_map(|fire| fire.settled?.execution);
-        let runs: BTreeMap<_, _> = runs.map(|run| (run, BTreeMap::new())).collect();
+        let runs: BTreeMap<_, _> = runs.map(|run| (run, BTreeMap::new())).collect_tree();
         (!runs.is_empty()).then(|| Self { runs, items: BTreeMap::new() })
     }
 

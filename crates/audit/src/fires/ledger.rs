@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::agent::{AgentEvent, Hosts};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -136,7 +137,7 @@ impl Ledger {
         }
         let calendars = state.calendars().of(tenant);
         let calendars: Calendars =
-            calendars.map(|(name, stored)| (name.clone(), stored.calendar.clone())).collect();
+            calendars.map(|(name, stored)| (name.clone(), stored.calendar.clone())).collect_tree();
         for task in state.tasks_of(tenant, None) {
             if self.only.is_some_and(|only| only != task.id) {
                 continue;

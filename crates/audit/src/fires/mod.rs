@@ -9,6 +9,10 @@
 //! Does not contain: the scheduler's logic for what is due. No code is shared with the timing wheel or with
 //! proposed plans, except the domain's *semantics* of triggers and calendars. The `next` field of events is
 //! not trusted, except after a time zone data update.
+//!
+//! On a running node, two indexes narrow what is read: `replica/schedule_index` (which triggers may be due in a
+//! range) and `projection/summaries` (which parts of the log are relevant). Both may return false positives, never
+//! false negatives.
 
 mod archived;
 mod classification;

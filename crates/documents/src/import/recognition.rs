@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use escapement_domain::collecting::CollectTree as _;
 use serde_json::{Value, json};
 
 use super::crontab_scripts::run_parts_directory;
@@ -117,9 +118,9 @@ impl Conversion {
             let claimed: BTreeSet<&str> = matches.iter().flatten().map(|task| name(task)).collect();
             unclaimed.retain(|task| !claimed.contains(name(task)));
         }
-        let kept: BTreeMap<&str, &Value> = unclaimed.iter().map(|task| (name(task), *task)).collect();
+        let kept: BTreeMap<&str, &Value> = unclaimed.iter().map(|task| (name(task), *task)).collect_tree();
         let twins: BTreeMap<String, &str> =
-            unclaimed.iter().filter_map(|task| Some((loose_command(task)?, name(task)))).collect();
+            unclaimed.iter().filter_map(|task| Some((loose_command(task)?, name(task)))).collect_tree();
         let mut unique = UniqueNames::besides(present.iter().map(name));
         let mut names = Vec::new();
         let mut notes = Vec::new();
@@ -161,7 +162,7 @@ impl Conversion {
             Some(Path::new(script).parent()?.to_str()?.to_owned())
         };
         let index = |directory: &dyn Fn(&Value) -> Option<String>| -> BTreeMap<String, String> {
-            others.iter().filter_map(|task| Some((directory(task)?, name(task).to_owned()))).collect()
+            others.iter().filter_map(|task| Some((directory(task)?, name(task).to_owned()))).collect_tree()
         };
         let (mut wholes, mut singles) = (index(&whole), index(&single));
         let mut notes = Vec::new();
@@ -180,7 +181,7 @@ impl Conversion {
 
     /// Gives each job the name of its task in `present`, or else an unused name.
     pub fn match_by_name(&mut self, present: &[Value], scope: &ImportScope<'_>) {
-        let by_name: BTreeMap<&str, &Value> = present.iter().map(|task| (name(task), task)).collect();
+        let by_name: BTreeMap<&str, &Value> = present.iter().map(|task| (name(task), task)).collect_tree();
         let mut by_job: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
         for task in present.iter().filter(|task| scope.includes(task)) {
             if let Some(job) = recorded_job(task) {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{ProcessRules, ProcessUsers, ProgramUser};
@@ -126,7 +127,7 @@ pub fn validate_task(task: &Value, now: Timestamp) -> Result<(), String> {
         audits: false,
     };
     let names: TaskNames =
-        predecessors(task).zip(1..).map(|(name, id)| (name.to_owned(), vec![TaskId(id)])).collect();
+        predecessors(task).zip(1..).map(|(name, id)| (name.to_owned(), vec![TaskId(id)])).collect_tree();
     let text = task.to_string();
     let node = json::parse(text.as_bytes()).map_err(|_| "the definition is nested too deeply")?;
     let describe = |error: &ValidationError| match error.pointer.as_str() {

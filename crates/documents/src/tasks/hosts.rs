@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::agent::{self as domain, BatchSize, HostSelector, Hosts};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX};
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
@@ -64,7 +65,7 @@ impl From<&Hosts> for TaskHosts {
             BatchSize::Percent(percent) => json!(format!("{percent}%")),
         };
         Self {
-            labels: labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            labels: labels.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect_tree(),
             names: (!names.is_empty()).then(|| names.iter().map(ToString::to_string).collect()),
             run: RunOn(hosts.run),
             batch: (!hosts.batch.is_empty()).then(|| hosts.batch.iter().map(size).collect()),
@@ -92,7 +93,7 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
     let before = errors.len();
     let mut fields = field.object(errors)?;
     let labels = fields.read("match", errors, labels).unwrap_or_default();
-    let labels = labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+    let labels = labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect_tree();
     let names = fields.read("names", errors, names).unwrap_or_default();
     let hosts = Hosts {
         selector: HostSelector { labels, names },

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::{Json, quoted, steps};
 use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
 use escapement_domain::task::definition::Definition;
@@ -40,7 +41,7 @@ impl Encode<BTreeMap<String, Parameter>> for TaskParameters {
         parameters
             .iter()
             .map(|(name, parameter)| (name, raw(&written(parameter))))
-            .collect::<BTreeMap<_, _>>()
+            .collect_tree::<BTreeMap<_, _>>()
     }
 }
 
@@ -237,7 +238,7 @@ pub fn parameter_values(
     let field = values.map(|values| Field::new(values, "/parameters"));
     let entries = field.and_then(|field| field.entries_up_to(PARAMETERS_MAX, "parameters", &mut errors));
     let given: BTreeMap<String, String> =
-        entries.into_iter().flatten().map(|(name, value)| (name, value.node.compact())).collect();
+        entries.into_iter().flatten().map(|(name, value)| (name, value.node.compact())).collect_tree();
     let defaults = parameters.iter().filter(|(name, _)| !given.contains_key(*name));
     let defaults = defaults.filter_map(|(_, parameter)| parameter.default.as_ref());
     let bytes: usize = given.values().chain(defaults).map(String::len).sum();
@@ -250,7 +251,8 @@ pub fn parameter_values(
     if !errors.is_empty() {
         return Err(errors.into_vec());
     }
-    let values: BTreeMap<_, _> = given.into_iter().map(|(name, value)| (name, Json::Plain(value))).collect();
+    let values: BTreeMap<_, _> =
+        given.into_iter().map(|(name, value)| (name, Json::Plain(value))).collect_tree();
     Ok((!values.is_empty()).then(|| Json::Object(values).to_string()))
 }
 

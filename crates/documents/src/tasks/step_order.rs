@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::workflow::Step;
 
 /// Sorts steps by their longest path from a step without needs, and then by name. Every need must be one of
@@ -14,9 +15,11 @@ use escapement_domain::workflow::Step;
 /// A cycle: names of which each needs the next, and the last equals the first.
 pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
     let mut waiting: BTreeMap<String, Step> =
-        steps.into_iter().map(|step| (step.name.clone(), step)).collect();
-    let mut unmet: BTreeMap<String, BTreeSet<String>> =
-        waiting.iter().map(|(name, step)| (name.clone(), step.needs.iter().cloned().collect())).collect();
+        steps.into_iter().map(|step| (step.name.clone(), step)).collect_tree();
+    let mut unmet: BTreeMap<String, BTreeSet<String>> = waiting
+        .iter()
+        .map(|(name, step)| (name.clone(), step.needs.iter().cloned().collect()))
+        .collect_tree();
     let mut sorted = Vec::with_capacity(waiting.len());
     while !unmet.is_empty() {
         let ready: Vec<String> =

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::{self, Json};
 use escapement_domain::limits::{
     MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, POINTER_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
@@ -110,8 +111,12 @@ impl From<domain::Step> for WorkflowStep {
         Self {
             needs: step.needs,
             when: StepWhen(step.when),
-            condition: step.condition.into_iter().map(|(pointer, value)| (pointer, raw(&value))).collect(),
-            matrix: step.matrix.into_iter().map(|(name, axis)| (name, written_axis(&axis))).collect(),
+            condition: step
+                .condition
+                .into_iter()
+                .map(|(pointer, value)| (pointer, raw(&value)))
+                .collect_tree(),
+            matrix: step.matrix.into_iter().map(|(name, axis)| (name, written_axis(&axis))).collect_tree(),
             max_parallel: step.max_parallel,
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
@@ -213,7 +218,7 @@ fn step(
         work: work?,
         needs,
         when,
-        condition: condition.into_iter().map(|(pointer, value)| (pointer, canonical(value))).collect(),
+        condition: condition.into_iter().map(|(pointer, value)| (pointer, canonical(value))).collect_tree(),
         matrix,
         max_parallel,
         timeout,

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +104,7 @@ impl ContainerRules {
     }
 
     /// As [`ContainerRules::sweep`], and waits until the containers are removed.
+    #[boxed]
     pub async fn sweep_and_wait(&self) {
         // The sender only signals by being dropped.
         let _ = self.start_sweep().await;

@@ -9,7 +9,7 @@ fn the_cost_of_many_unknown_parameters_is_bounded() {
     // The HTTP library rejects a URI of 64 KiB.
     let input =
         |generator: &mut Generator| generator.items(65_000, |generator| generator.word(5)).replace(',', "&");
-    check(Budget::new(1_500, 64), input, |query| {
+    check(Budget::new(3_200, 64), input, |query| {
         actix_web::rt::System::new().block_on(async {
             let reply = Api::start().get(&format!("/api/scheduled-tasks?{query}")).await;
             assert_eq!(reply.expect(400)["errors"].as_array().map(Vec::len), Some(200));

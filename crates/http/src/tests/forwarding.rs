@@ -77,7 +77,7 @@ async fn a_forwarded_request_names_its_client_to_the_other_node() {
     let from = |peer: &str| TestRequest::default().peer_addr(peer.parse().expect("an address"));
     let received = from("10.0.0.1:1").insert_header(("X-Forwarded-For", "198.51.100.9, 192.0.2.1"));
     let received = received.app_data(api.shared.clone()).to_http_request();
-    received.extensions_mut().insert(&crate::router::RESOURCES[0]);
+    received.extensions_mut().insert(&crate::application::RESOURCES[0]);
     let sent = api.shared.forwarder.build_request("node.example:7070", &received).expect("a request");
     let sent = sent.build().expect("valid");
     let headers = sent.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));

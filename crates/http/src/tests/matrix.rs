@@ -10,12 +10,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use actix_web::dev::ServiceResponse;
 use actix_web::http::Method;
 use actix_web::test::{TestRequest, call_service};
+use escapement_api::router::matched;
 use escapement_security::{Permission, Role};
 use serde_json::{Value, json};
 
 use super::expected_access::{Needs, Reads, expected, permissions_of};
 use super::{Api, App, manual, text, with};
-use crate::router::{RESOURCES, matched};
+use crate::application::RESOURCES;
 
 /// The queue of the task. The router decodes `+` differently from other characters.
 const QUEUE: &str = "c++";

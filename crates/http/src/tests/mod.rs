@@ -38,24 +38,25 @@ mod tasks;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use actix_service::boxed::{RcService, rc_service};
 use actix_web::dev::{Service, ServiceResponse};
 use actix_web::http::Method;
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
-use actix_web::middleware::from_fn;
 use actix_web::{test, web};
+use escapement_api::middleware::authentication::Admission;
+use escapement_api::middleware::entry::Shared;
+use escapement_api::middleware::forwarding::Forwarder;
+use escapement_api::site::Site;
+use escapement_dashboard::Dashboard;
 use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::Request;
 use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Role, TrustSettings};
 use escapement_service::testing::TestNode;
 use escapement_telemetry::{Metrics, Spans};
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
-use super::dashboard::OpenPages;
-use super::router;
-use crate::middleware::authentication::Admission;
-use crate::middleware::entry::{Shared, handle_request};
-use crate::middleware::forwarding::Forwarder;
-use crate::site::Site;
+use crate::application::{RESOURCES, application};
 
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef";
 
@@ -64,6 +65,8 @@ pub(crate) struct Api {
     pub(crate) node: TestNode,
     keys: Keys,
     shared: web::Data<Shared>,
+    /// Built once, because compiling the routes takes longer than a request.
+    app: OnceCell<RcService<actix_http::Request, ServiceResponse, actix_web::Error>>,
 }
 
 /// The router with its middleware.
@@ -97,7 +100,7 @@ impl Api {
 
     /// A node with a public URL.
     pub(crate) fn behind(public_url: &str) -> Self {
-        let site = Site::new(Some(&public_url.parse().expect("a URL")), false);
+        let site = Site::new(Some(&public_url.parse().expect("a URL")), false, &RESOURCES);
         Self::assemble(Keys::from_bytes(SECRET).expect("a key"), None, site)
     }
 
@@ -124,7 +127,7 @@ impl Api {
         let shared = Shared {
             shards: None,
             spans: Spans::default(),
-            open_pages: OpenPages::default(),
+            pages: Box::new(Dashboard),
             service: node.service.clone(),
             admission: Admission::new(&node.service, keys.clone(), requests_per_second, None),
             metrics: Metrics::new(1),
@@ -133,7 +136,7 @@ impl Api {
             #[cfg(feature = "oidc")]
             identity_provider: Default::default(),
         };
-        Self { node, keys, shared: web::Data::new(shared) }
+        Self { node, keys, shared: web::Data::new(shared), app: OnceCell::new() }
     }
 
     /// Mints a token.
@@ -159,12 +162,14 @@ impl Api {
         self.post("/api/revoked-tokens", &json!({ "jti": id })).await.expect(204);
     }
 
-    /// The app, for tests that send many requests or keep them open.
+    /// The app, for tests that build their own requests or keep them open.
     pub(crate) async fn app(&self) -> impl App + use<> {
         // An actor that was never polled cannot be dropped.
         tokio::task::yield_now().await;
-        let app = actix_web::App::new().app_data(self.shared.clone()).configure(router::configure);
-        test::init_service(app.wrap(from_fn(handle_request))).await
+        let build = async || {
+            rc_service(test::init_service(application(self.shared.clone(), web::Data::default())).await)
+        };
+        self.app.get_or_init(build).await.clone()
     }
 
     /// Sends a request as it is.

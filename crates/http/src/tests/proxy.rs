@@ -50,12 +50,11 @@ async fn every_link_of_every_page_stays_below_the_public_path() {
 /// Covers the links that only appear in states which the test above does not reach.
 #[test]
 fn every_link_in_a_template_starts_with_the_base_path() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/dashboard/templates");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../dashboard/templates");
     for entry in std::fs::read_dir(directory).expect("the templates") {
         let path = entry.expect("an entry").path();
         for url in urls(&std::fs::read_to_string(&path).expect("text")) {
-            let has_base =
-                url.starts_with("{{ crate::site::base() }}") || url.starts_with("{{ provider_url }}");
+            let has_base = url.starts_with("{{ crate::base() }}") || url.starts_with("{{ provider_url }}");
             assert!(has_base, "{url} in {}", path.display());
         }
     }

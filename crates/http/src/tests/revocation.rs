@@ -154,7 +154,7 @@ async fn a_write_that_was_proposed_reports_its_outcome() {
     let api = Api::start_with(None);
     let key = api.key("ci", json!({})).await;
     let shared = api.shared.clone();
-    let credential = crate::middleware::revocation::Credential::new(&api.shared, &key);
+    let credential = escapement_api::middleware::revocation::Credential::new(&api.shared, &key);
     let slow_write = async |request: actix_web::dev::ServiceRequest| {
         api.revoke_key("ci").await;
         sleep(2 * CLOSES_WITHIN).await;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::time::Duration;
 
 use actix_web::FromRequest as _;
 use actix_web::dev::Payload;
@@ -9,15 +10,15 @@ use actix_web::error::PayloadError;
 use actix_web::http::StatusCode;
 use actix_web::test::TestRequest;
 use actix_web::web::Bytes;
-use escapement_security::Keys;
+use escapement_api::request::Content;
+use escapement_security::{Keys, Role};
 use escapement_service::testing::TestNode;
 use escapement_telemetry::Metrics;
 use futures::stream::{self, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::SECRET;
-use crate::request::Content;
+use super::{Api, SECRET, manual, text};
 use crate::{ServeError, ServeOptions, listen, serve};
 
 fn start(node: &TestNode, address: SocketAddr) -> Result<crate::ServerHandle, ServeError> {
@@ -69,6 +70,58 @@ async fn head_is_served_as_get_without_the_body() {
         );
         assert!(response.ends_with("\r\n\r\n"), "{response}");
     }
+    server.stop().await;
+}
+
+#[actix_web::test]
+async fn http2_reaches_the_same_application() {
+    let api = Api::start();
+    let server = start(&api.node, ([127, 0, 0, 1], 0).into()).expect("a free port");
+    let url = |path| format!("http://{}{path}", server.addresses()[0]);
+    let token = api.token("ada", "acme", &[Role::Admin]);
+    let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().expect("a client");
+
+    // Larger than the initial flow control window, and so sent in several frames.
+    let body = format!("{}{}", manual("nightly"), " ".repeat(200_000));
+    let create = client.post(url("/api/scheduled-tasks")).bearer_auth(&token).body(body);
+    let created = create.header("Content-Type", "application/json").send().await.expect("a response");
+    assert_eq!((created.version(), created.status().as_u16()), (reqwest::Version::HTTP_2, 201));
+    let task = format!("/api/scheduled-tasks/{}", text(&created.json().await.expect("JSON"), "id"));
+
+    let head = client.head(url("/healthz")).send().await.expect("a response");
+    assert_eq!(head.headers()["content-length"], "15");
+    assert_eq!(head.text().await.expect("no body"), "");
+    let refused = client.get(url(&task)).send().await.expect("a response");
+    assert_eq!(refused.headers()["content-type"], "application/problem+json");
+    let deleted = client.delete(url(&task)).bearer_auth(&token).send().await.expect("a response");
+    assert_eq!((deleted.status().as_u16(), deleted.headers().get("content-length")), (204, None));
+
+    let stopped = tokio::time::timeout(Duration::from_secs(8), server.stop()).await;
+    assert!(stopped.is_ok(), "an idle connection does not use up the grace period");
+}
+
+#[actix_web::test]
+async fn an_http2_request_runs_to_its_end_after_its_client_gives_up() {
+    let api = Api::start();
+    let server = start(&api.node, ([127, 0, 0, 1], 0).into()).expect("a free port");
+    let url = |path| format!("http://{}{path}", server.addresses()[0]);
+    let token = api.token("ada", "acme", &[Role::Admin, Role::ClusterAdmin]);
+    let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy().build().expect("a client");
+    let is_counted = async || {
+        let metrics = client.get(url("/metrics")).bearer_auth(&token).send().await.expect("a response");
+        metrics.text().await.expect("text").contains("/lease")
+    };
+    assert!(!is_counted().await);
+
+    let poll = client.post(url("/api/workers/mail/lease")).bearer_auth(&token);
+    let poll = poll.json(&serde_json::json!({ "worker": "one", "wait": "2s" }));
+    assert!(poll.timeout(Duration::from_secs(1)).send().await.expect_err("no work").is_timeout());
+    let counted = async {
+        while !is_counted().await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), counted).await.expect("the request ends and is counted");
     server.stop().await;
 }
 

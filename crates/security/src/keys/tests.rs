@@ -18,6 +18,16 @@ struct Pair {
     public: Vec<u8>,
 }
 
+/// Whether a test that needs `openssl` is skipped. In CI, it fails instead.
+fn lacks_openssl() -> bool {
+    let is_missing = Command::new("openssl").arg("version").output().is_err();
+    if is_missing {
+        assert!(std::env::var_os("CI").is_none(), "openssl is required in CI");
+        eprintln!("SKIPPED: openssl is not installed");
+    }
+    is_missing
+}
+
 /// Runs `openssl`, with which users create their keys. `ring` cannot generate RSA keys.
 fn openssl(arguments: &str, input: &[u8]) -> Vec<u8> {
     let mut child = Command::new("openssl")
@@ -74,6 +84,9 @@ fn check_pair(pair: &Pair, algorithm: Algorithm) {
 
 #[test]
 fn private_keys_sign_and_public_keys_verify() {
+    if lacks_openssl() {
+        return;
+    }
     check_pair(&RSA, Algorithm::RS256);
     check_pair(&P256, Algorithm::ES256);
     check_pair(&P384, Algorithm::ES384);
@@ -82,6 +95,9 @@ fn private_keys_sign_and_public_keys_verify() {
 
 #[test]
 fn rsa_keys_may_be_in_pkcs1() {
+    if lacks_openssl() {
+        return;
+    }
     let private = openssl("rsa -traditional", &RSA.private);
     let public = openssl("rsa -RSAPublicKey_out", &RSA.private);
     check_pair(&Pair { private, public }, Algorithm::RS256);
@@ -89,6 +105,9 @@ fn rsa_keys_may_be_in_pkcs1() {
 
 #[test]
 fn an_ec_private_key_need_not_include_its_public_key() {
+    if lacks_openssl() {
+        return;
+    }
     let bare = |pair: &Pair| Pair {
         private: openssl("pkcs8 -topk8 -nocrypt", &openssl("ec -no_public", &pair.private)),
         public: pair.public.clone(),
@@ -117,6 +136,9 @@ fn token_signed_by_openssl(algorithm: &str) -> String {
 
 #[test]
 fn every_rsa_algorithm_verifies_what_openssl_signs_and_no_other_key_does() {
+    if lacks_openssl() {
+        return;
+    }
     let other = keys(&rsa_pair(2048).public);
     for algorithm in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
         let token = token_signed_by_openssl(algorithm);
@@ -129,6 +151,9 @@ fn every_rsa_algorithm_verifies_what_openssl_signs_and_no_other_key_does() {
 
 #[test]
 fn a_token_of_another_key_on_the_same_curve_is_rejected() {
+    if lacks_openssl() {
+        return;
+    }
     for (own, algorithm) in [
         (&P256, "EC -pkeyopt ec_paramgen_curve:P-256"),
         (&P384, "EC -pkeyopt ec_paramgen_curve:P-384"),
@@ -141,6 +166,9 @@ fn a_token_of_another_key_on_the_same_curve_is_rejected() {
 
 #[test]
 fn a_published_rsa_modulus_may_have_a_leading_zero() {
+    if lacks_openssl() {
+        return;
+    }
     install_jwt_provider();
     let key = EncodingKey::from_rsa_pem(&RSA.private).expect("a key");
     let mut jwk = Jwk::from_encoding_key(&key, Algorithm::RS256).expect("a public key");
@@ -153,6 +181,9 @@ fn a_published_rsa_modulus_may_have_a_leading_zero() {
 
 #[test]
 fn secrets_are_derived_from_a_signing_key_but_not_from_a_public_key() {
+    if lacks_openssl() {
+        return;
+    }
     let of_secret = keys(SECRET);
     let secret = of_secret.secret_for("one").expect("a secret");
     assert_eq!(keys(&[SECRET, b"\n"].concat()).secret_for("one"), Some(secret), "as an editor leaves it");
@@ -168,6 +199,9 @@ fn secrets_are_derived_from_a_signing_key_but_not_from_a_public_key() {
 
 #[test]
 fn a_token_signed_with_a_public_key_as_hmac_secret_is_rejected() {
+    if lacks_openssl() {
+        return;
+    }
     for public in [&RSA.public, &P256.public, &ED.public] {
         let forger = EncodingKey::from_secret(public);
         let claims =
@@ -219,6 +253,9 @@ fn a_trailing_line_break_is_not_part_of_a_secret() {
 
 #[test]
 fn an_invalid_key_reports_the_reason() {
+    if lacks_openssl() {
+        return;
+    }
     let check = |contents: &[u8], expected: &str| {
         let error = Keys::from_bytes(contents).expect_err("of no use").to_string();
         assert!(error.contains(expected), "{error}");
@@ -234,6 +271,9 @@ fn an_invalid_key_reports_the_reason() {
 
 #[test]
 fn a_key_set_verifies_by_key_id_and_type() {
+    if lacks_openssl() {
+        return;
+    }
     let jwk = |private: &EncodingKey, algorithm, id: &str| {
         let mut jwk = Jwk::from_encoding_key(private, algorithm).expect("public half");
         jwk.common.key_id = Some(id.into());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::limits::API_KEY_USE_RECORD_INTERVAL;
@@ -68,11 +69,12 @@ impl From<&StoredApiKey> for ApiKeyView {
     }
 }
 
-impl AccessService<'_> {
+impl<'a> AccessService<'a> {
     /// Creates a key. Its secret text is returned once and is not stored.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn create_api_key(
         self,
         caller: &Caller,
@@ -123,6 +125,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn api_keys(self, caller: &Caller) -> Result<Vec<ApiKeyView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;
@@ -137,6 +140,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn revoke_api_key(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.require_format(secrets::FORMAT, "API keys").await?;
@@ -170,6 +174,7 @@ impl AccessService<'_> {
     }
 
     /// Records that a key was used in this request.
+    #[boxed('a)]
     pub async fn record_api_key_use(self, holder: Principal, correlation_id: Arc<str>) {
         let Some(name) = holder.subject.strip_prefix(API_KEY_SUBJECT) else { return };
         let request = SecurityRequest::UseApiKey { name: name.into(), since: Since };

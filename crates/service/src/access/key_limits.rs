@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::security::KeyLimits;
@@ -39,7 +40,7 @@ impl Caller {
     }
 }
 
-impl AccessService<'_> {
+impl<'a> AccessService<'a> {
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any
     /// limited scope.
     pub(crate) fn reaches_task(self, caller: &Caller, task: TaskId) -> bool {
@@ -51,6 +52,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchTask`].
+    #[boxed('a)]
     pub async fn reach_task(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
         self.task_service().require_task(caller, task).await.map(drop)
     }
@@ -59,6 +61,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchExecution`].
+    #[boxed('a)]
     pub async fn reach_execution(self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
         if self.reaches_task(caller, task) { Ok(()) } else { Err(ServiceError::NoSuchExecution) }
@@ -68,6 +71,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchExecution`].
+    #[boxed('a)]
     pub async fn reach_work(self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
         let open = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.rules.clone()));

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::RevokedToken;
@@ -32,11 +33,12 @@ pub struct RevokedTokenView {
     pub revoked_by: Arc<str>,
 }
 
-impl AccessService<'_> {
+impl<'a> AccessService<'a> {
     /// Revokes a token of the caller's tenant. Each node rejects it once it has applied the revocation.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn revoke_token(
         self,
         caller: &Caller,
@@ -53,6 +55,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn revoked_tokens(self, caller: &Caller) -> Result<Vec<RevokedTokenView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;

@@ -1,6 +1,7 @@
 //! Permanent deletion of a tenant.
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::response::Accepted;
@@ -15,12 +16,13 @@ use crate::tasks::bulk::part_key;
 /// The format version that introduced tenant deletion.
 const FORMAT: u8 = 13;
 
-impl AccessService<'_> {
+impl<'a> AccessService<'a> {
     /// Deletes a tenant and everything in it. A tenant with many tasks is deleted in steps; if the call is
     /// interrupted, call it again.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_tenant(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.require_format(FORMAT, "deletions of tenants").await?;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::DisabledUser;
@@ -32,11 +33,12 @@ pub struct DisabledUserView {
     pub disabled_by: Arc<str>,
 }
 
-impl AccessService<'_> {
+impl<'a> AccessService<'a> {
     /// Disables or enables a user in the caller's tenant.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn set_user_disabled(
         self,
         caller: &Caller,
@@ -64,6 +66,7 @@ impl AccessService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn disabled_users(self, caller: &Caller) -> Result<Vec<DisabledUserView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;

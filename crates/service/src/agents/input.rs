@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_documents::tasks::labels;
 use escapement_domain::agent::Labels;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Node, ValidationError, read, request_body};
@@ -91,7 +92,7 @@ pub fn agent_labels(node: Node<'_>) -> Result<Labels, Vec<ValidationError>> {
 }
 
 fn shared(labels: BTreeMap<String, String>) -> Labels {
-    labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+    labels.into_iter().map(|(name, value)| (name.into(), value.into())).collect_tree()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::agent::{
     Agent, AgentRejection, AgentRequest, FORMAT, Labels, agent_id, is_node_host, node_host,
 };
@@ -65,11 +66,12 @@ impl AgentView {
     }
 }
 
-impl AgentService<'_> {
+impl<'a> AgentService<'a> {
     /// Lists the tenant's agents by name, and then the nodes that are hosts.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn agents(self, caller: &Caller) -> Result<Vec<AgentView>, ServiceError> {
         caller.may(Permission::ReadAgents)?;
         self.await_readable(caller.consistency).await?;
@@ -86,6 +88,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn agent(self, caller: &Caller, name: &str) -> Result<AgentView, ServiceError> {
         caller.may(Permission::ReadAgents)?;
         self.await_readable(caller.consistency).await?;
@@ -96,6 +99,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn drain_agent(
         self,
         caller: &Caller,
@@ -113,6 +117,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn label_agent(
         self,
         caller: &Caller,
@@ -130,6 +135,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn revoke_agent(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageAgents)?;
         let name = not_a_node(name, "use `escapement cluster remove-node`")?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::agent::{AgentRejection, AgentRequest, FORMAT, JoinToken};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -28,11 +29,12 @@ pub(super) fn may_assign_labels(caller: &Caller) -> Result<(), ServiceError> {
     Ok(())
 }
 
-impl AgentService<'_> {
+impl<'a> AgentService<'a> {
     /// Creates a join token. Its secret text is returned once and is not stored.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn create_join_token(
         self,
         caller: &Caller,
@@ -57,6 +59,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn join_tokens(self, caller: &Caller) -> Result<Vec<(Arc<str>, JoinToken)>, ServiceError> {
         caller.may(Permission::ManageAgents)?;
         self.await_readable(caller.consistency).await?;
@@ -73,6 +76,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn revoke_join_token(self, caller: &Caller, id: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageAgents)?;
         let request = AgentRequest::RevokeToken { id: id.into() };

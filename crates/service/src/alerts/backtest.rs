@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::alert::AlertFinding;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -37,11 +38,12 @@ fn instants(from: Timestamp, step: Span) -> impl Iterator<Item = Timestamp> {
     std::iter::successors(Some(from), move |at| Some(at.plus(step)))
 }
 
-impl AlertService<'_> {
+impl<'a> AlertService<'a> {
     /// Backtests a rule: returns when it would have alerted.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] if the metric has no history.
+    #[boxed('a)]
     pub async fn try_alert(
         self,
         caller: &Caller,

@@ -1,6 +1,7 @@
 //! The alert metrics of the cluster's disks.
 
 use escapement_actors::disk_space::Level;
+use escapement_boxed::boxed;
 use escapement_domain::timestamp::Span;
 
 use super::disk_forecast::Forecast;
@@ -8,9 +9,10 @@ use super::service::read_rule;
 use super::thresholds::Reading;
 use super::{AlertMetric, AlertRule, AlertService};
 
-impl AlertService<'_> {
+impl<'a> AlertService<'a> {
     /// Samples every node's free disk space, if any rule needs a forecast. Every node samples, so that each
     /// can show the current forecast and a new leader has a history.
+    #[boxed('a)]
     pub async fn sample_disks(self) {
         let is_needed = self.deps.machine.read(|replica| {
             let mut rules = replica.alerts().all().filter_map(|(.., stored)| read_rule(stored).ok());

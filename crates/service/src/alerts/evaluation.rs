@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::alert::{AlertFinding, AlertRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Execution, Stage, Status};
@@ -59,6 +60,7 @@ impl<'a> AlertService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`]: retry after a short delay.
+    #[boxed('a)]
     pub async fn check_alert(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let caller = alerts_caller(tenant, name);
         let Some(stored) = self.find_alert(tenant, name) else { return Ok(()) };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::alert::{AlertFinding, AlertRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -49,11 +50,12 @@ pub(crate) fn read_rule(stored: &StoredAlert) -> Result<AlertRule, ServiceError>
     serde_json::from_str(&stored.rule).map_err(|error| ServiceError::internal(error.to_string()))
 }
 
-impl AlertService<'_> {
+impl<'a> AlertService<'a> {
     /// Creates or replaces an alert rule, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_alert(
         self,
         caller: &Caller,
@@ -80,6 +82,7 @@ impl AlertService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn alert(self, caller: &Caller, name: &str) -> Result<AlertView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -90,6 +93,7 @@ impl AlertService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn alerts(self, caller: &Caller) -> Result<Vec<AlertView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -112,6 +116,7 @@ impl AlertService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_alert(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         if self.deps.machine.read(Replica::format) < FORMAT {

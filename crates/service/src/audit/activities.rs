@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
@@ -157,7 +158,7 @@ impl Activities {
     }
 }
 
-impl AuditService<'_> {
+impl<'a> AuditService<'a> {
     /// Queues an action for the event log.
     pub fn note(self, action: AuditedAction, correlation_id: Arc<str>) {
         self.activities.add(action, correlation_id, self.now(), self.clock().monotonic());
@@ -190,6 +191,7 @@ impl AuditService<'_> {
     }
 
     /// Writes queued activities to the log for as long as the node runs.
+    #[boxed('a)]
     pub async fn write_activities(self, node: NodeId) {
         loop {
             let wait = self.activities.next_due().map(|due| due.saturating_sub(self.clock().monotonic()));
@@ -210,6 +212,7 @@ impl AuditService<'_> {
     }
 
     /// Records a repair that a node made at `at`. Repeated under the same key, it is recorded once.
+    #[boxed('a)]
     pub async fn record_repair(
         self,
         node: NodeId,

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
@@ -47,11 +48,12 @@ pub struct EventFeed {
     tail: Arc<EventTail>,
 }
 
-impl AuditService<'_> {
+impl<'a> AuditService<'a> {
     /// Subscribes to a tenant's events after sequence number `after`, or to new events if it is `None`.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn event_feed(
         self,
         caller: &Caller,
@@ -70,6 +72,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`] if this node can no longer serve events. Another node may.
+    #[boxed('a)]
     pub async fn await_event(
         self,
         caller: &Caller,
@@ -111,6 +114,7 @@ impl EventFeed {
     ///
     /// # Errors
     /// [`ServiceError`] if this node can no longer serve events. Another node may.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Vec<Arc<Record>>, ServiceError> {
         let service = self.service.clone();
         let mut applied = self.service.deps.machine.watch_applied();
@@ -136,6 +140,7 @@ impl EventFeed {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed]
     pub async fn read(&mut self) -> Result<(Vec<Arc<Record>>, bool), ServiceError> {
         let Some(tenant) = self.service.tenant_number(self.caller.tenant()) else {
             let location = self.service.deps.machine.read(|replica| replica.location(self.caller.tenant()));

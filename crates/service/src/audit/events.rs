@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::state::Stream;
@@ -14,11 +15,12 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{EventPage, EventQuery, StreamPage};
 
-impl AuditService<'_> {
+impl<'a> AuditService<'a> {
     /// Returns a task's events after a position in its stream, oldest first. Also works for deleted tasks.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn task_events(
         self,
         caller: &Caller,
@@ -49,6 +51,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_events(
         self,
         caller: &Caller,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::legal_hold::{LegalHold, LegalHoldRequest};
@@ -31,11 +32,12 @@ pub struct LegalHoldView {
     pub task_name: Option<String>,
 }
 
-impl AuditService<'_> {
+impl<'a> AuditService<'a> {
     /// Places a hold on the history of a tenant or one of its tasks, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn place_legal_hold(
         self,
         caller: &Caller,
@@ -63,6 +65,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn legal_holds(self, caller: &Caller) -> Result<Vec<LegalHoldView>, ServiceError> {
         caller.may(Permission::Audit)?;
         self.await_readable(caller.consistency).await?;
@@ -73,6 +76,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn release_legal_hold(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageLegalHolds)?;
         if self.deps.machine.read(Replica::format) < FORMAT {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use escapement_audit::KnownChain;
 use escapement_audit::merkle::Tree;
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Hash};
 use escapement_domain::replica::CLUSTER_TENANT;
@@ -55,13 +56,14 @@ pub struct HashChainRoots {
     pub chains: Vec<(KnownChain, Hash)>,
 }
 
-impl AuditService<'_> {
+impl<'a> AuditService<'a> {
     /// Returns the head of the named tenant's hash chain. Without a tenant, a cluster-admin gets all heads
     /// and others get their own tenant's. With `state`, also returns the hash of the whole state, which
     /// requires a cluster-admin and is slow with many tasks.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_chains(
         self,
         caller: &Caller,
@@ -114,6 +116,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_roots(
         self,
         caller: &Caller,
@@ -151,6 +154,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_blocks(
         self,
         caller: &Caller,
@@ -169,6 +173,7 @@ impl AuditService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_base(self, caller: &Caller, piece: u64) -> Result<Option<Vec<u8>>, ServiceError> {
         caller.may(Permission::AuditAllTenants)?;
         self.await_history(caller.consistency).await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_audit::backup::{Contents, Events};
+use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
 use escapement_security::Permission;
 
@@ -36,12 +37,13 @@ pub fn events_of(read_models: Arc<dyn ReadModels>) -> Events {
     })
 }
 
-impl ClusterService<'_> {
+impl<'a> ClusterService<'a> {
     /// Captures the contents of a backup: the current state and the events that led to it. The caller writes
     /// them on a separate thread.
     ///
     /// # Errors
     /// [`ServiceError`]; [`HistoryError::Incomplete`] if the request must go to another node.
+    #[boxed('a)]
     pub async fn backup(self, caller: &Caller) -> Result<Contents, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         if !self.deps.read_models.complete() {

@@ -1,6 +1,7 @@
 //! Reloads a running node's configuration.
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::configuration::{NodeSettings, Settings};
@@ -47,7 +48,7 @@ pub struct Reloaded {
     pub needs_restart: Vec<String>,
 }
 
-impl ClusterService<'_> {
+impl<'a> ClusterService<'a> {
     /// Validates task definitions against these rules from now on.
     pub fn set_process_rules(self, rules: ProcessRules) {
         self.process_rules.set(rules);
@@ -57,6 +58,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]: the settings may or may not have been recorded.
+    #[boxed('a)]
     pub async fn record_node_settings(self, node: NodeId, settings: Settings) -> Result<(), ServiceError> {
         if self.deps.machine.read(|state| state.settings_of(node) == Some(&settings)) {
             return Ok(());

@@ -7,6 +7,7 @@ use escapement_actors::disk_space::{DiskSpaceWatch, Level};
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::DiskUse;
 use escapement_actors::worker::clocks::TOLERANCE_MS;
+use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::NodeId;
@@ -281,11 +282,12 @@ pub enum ClusterError {
     Stopped,
 }
 
-impl ClusterService<'_> {
+impl<'a> ClusterService<'a> {
     /// Returns the cluster status. Any member of a tenant may read it.
     ///
     /// # Errors
     /// [`ServiceError::Denied`].
+    #[boxed('a)]
     pub async fn cluster_status(self, caller: &Caller) -> Result<ClusterStatus, ServiceError> {
         Ok(self.secret_service().cluster_status_with_keys(caller).await?.0)
     }
@@ -306,6 +308,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]; [`ClusterError::UnknownNode`] if the node is not a member.
+    #[boxed('a)]
     pub async fn drain_node(
         self,
         caller: &Caller,
@@ -325,6 +328,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Cluster`].
+    #[boxed('a)]
     pub async fn add_node(
         self,
         caller: &Caller,
@@ -344,6 +348,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Cluster`].
+    #[boxed('a)]
     pub async fn promote_node(self, caller: &Caller, node: NodeId) -> Result<ClusterStatus, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.deps.cluster.promote(node).await?;
@@ -359,6 +364,7 @@ impl ClusterService<'_> {
     }
 
     /// The members' API addresses, including this node's, with the leader's first.
+    #[boxed('a)]
     pub async fn apis(self) -> Vec<String> {
         let ClusterStatus { leader, mut nodes, .. } = self.deps.cluster.status().await;
         nodes.sort_by_key(|node| (Some(node.id) != leader, node.id));
@@ -369,6 +375,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Cluster`].
+    #[boxed('a)]
     pub async fn remove_node(self, caller: &Caller, node: NodeId) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.drain_and_remove(caller, node).await?;
@@ -381,6 +388,7 @@ impl ClusterService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Cluster`].
+    #[boxed('a)]
     pub async fn transfer_leadership(
         self,
         caller: &Caller,

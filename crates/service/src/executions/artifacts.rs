@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
+use escapement_boxed::boxed;
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, NodeId};
@@ -181,11 +182,12 @@ impl ArtifactView {
     }
 }
 
-impl ExecutionService<'_> {
+impl<'a> ExecutionService<'a> {
     /// Lists the artifacts of an execution. Those of a workflow's execution are those of its steps.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn artifacts(
         self,
         caller: &Caller,
@@ -213,6 +215,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn open_artifact(
         self,
         caller: &Caller,
@@ -249,6 +252,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ArtifactReadError`].
+    #[boxed('a)]
     pub async fn artifact_bytes(self, view: &ArtifactView) -> Result<Vec<u8>, ArtifactReadError> {
         let chunks: Vec<Bytes> = self.artifact_content(view).try_collect().await?;
         Ok(chunks.concat())

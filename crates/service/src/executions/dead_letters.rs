@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::{ExecutionSelection, Idempotency, Request};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
@@ -30,11 +31,12 @@ pub struct Retried {
     pub next: Option<ExecutionId>,
 }
 
-impl ExecutionService<'_> {
+impl<'a> ExecutionService<'a> {
     /// Lists the executions that failed permanently, newest first.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn dead_letters(
         self,
         caller: &Caller,
@@ -72,6 +74,7 @@ impl ExecutionService<'_> {
     /// # Errors
     /// [`ServiceError`]. An error for a single execution is returned in the result and does not affect the
     /// others.
+    #[boxed('a)]
     pub async fn retry_dead_letters(
         self,
         caller: &Caller,

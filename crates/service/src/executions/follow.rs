@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::shard::ShardRejection;
@@ -68,11 +69,12 @@ pub struct OutputFollower {
     is_finished: bool,
 }
 
-impl ExecutionService<'_> {
+impl<'a> ExecutionService<'a> {
     /// Follows the output of an execution, or of one attempt, from a cursor.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn follow_execution(
         self,
         caller: &Caller,
@@ -107,6 +109,7 @@ impl OutputFollower {
     ///
     /// # Errors
     /// [`ServiceError`] if this node can no longer serve the output. Another node may.
+    #[boxed]
     pub async fn next(&mut self) -> Result<Option<OutputUpdate>, ServiceError> {
         let mut quiet = Box::pin(tokio::time::sleep(KEEP_ALIVE));
         while !self.is_finished {

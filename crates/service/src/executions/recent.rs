@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -15,11 +16,12 @@ use crate::read_models::{ExecutionAggregates, ExecutionPage, ExecutionQuery, Exe
 /// How many of the newest failures are searched for tasks that are still failing.
 const FAILURES_MAX: usize = 2_000;
 
-impl ExecutionService<'_> {
+impl<'a> ExecutionService<'a> {
     /// Returns execution statistics for each quarter of an hour that overlaps the range, with its start time.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn quarters(
         self,
         caller: &Caller,
@@ -35,6 +37,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn failing(
         self,
         caller: &Caller,
@@ -65,6 +68,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn executions_by_status(
         self,
         caller: &Caller,
@@ -97,6 +101,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn open_executions(
         self,
         caller: &Caller,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
@@ -67,11 +68,12 @@ pub struct LogPage {
     pub next: Option<OutputCursor>,
 }
 
-impl ExecutionService<'_> {
+impl<'a> ExecutionService<'a> {
     /// Lists executions, newest first.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn executions(
         self,
         caller: &Caller,
@@ -97,6 +99,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn latest_executions(
         self,
         caller: &Caller,
@@ -133,6 +136,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn execution(
         self,
         caller: &Caller,
@@ -156,6 +160,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn execution_logs(
         self,
         caller: &Caller,
@@ -220,6 +225,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn cancel_execution(
         self,
         caller: &Caller,
@@ -242,6 +248,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn retry_execution(
         self,
         caller: &Caller,
@@ -254,6 +261,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn retry_execution_with(
         self,
         caller: &Caller,
@@ -335,6 +343,7 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn execution_counts(self, caller: &Caller) -> Result<ExecutionCounts, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::hook::{Hook, HookRejection, HookRequest, PAYLOAD_BYTES_MAX, Receipt, Verification};
@@ -126,7 +127,7 @@ fn too_large(body: &Json, pointers: &BTreeSet<String>, found: usize) -> Delivery
     ))
 }
 
-impl HookService<'_> {
+impl<'a> HookService<'a> {
     /// Checks that a hook has this key, so that the body of another request need not be read.
     ///
     /// # Errors
@@ -147,6 +148,7 @@ impl HookService<'_> {
     ///
     /// # Errors
     /// [`DeliveryError`].
+    #[boxed('a)]
     pub async fn deliver(
         self,
         key: &str,

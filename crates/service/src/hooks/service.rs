@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::hook::{FORMAT, Hook, HookCredentials, HookRejection, HookRequest, Verification};
@@ -58,11 +59,12 @@ fn invalid(pointer: &str, detail: impl Into<String>) -> ServiceError {
     ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail: detail.into() }] }
 }
 
-impl HookService<'_> {
+impl<'a> HookService<'a> {
     /// Creates or replaces a hook, and returns whether it is new. A replaced hook keeps its URL.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_hook(
         self,
         caller: &Caller,
@@ -102,6 +104,7 @@ impl HookService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn rotate_hook_url(self, caller: &Caller, name: &str) -> Result<HookView, ServiceError> {
         caller.may(Permission::ManageHooks)?;
         self.barrier().await?;
@@ -118,6 +121,7 @@ impl HookService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn hook(self, caller: &Caller, name: &str) -> Result<HookView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -128,6 +132,7 @@ impl HookService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn hooks(self, caller: &Caller) -> Result<Vec<HookView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -143,6 +148,7 @@ impl HookService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_hook(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageHooks)?;
         if self.deps.machine.read(Replica::format) < FORMAT {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::replica::Replica;
@@ -29,11 +30,12 @@ pub struct BreakerView {
     pub waiting: usize,
 }
 
-impl LimitService<'_> {
+impl<'a> LimitService<'a> {
     /// Lists the targets that have breaker state: those that have failed, and those set manually.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn breakers(self, caller: &Caller) -> Result<Vec<BreakerView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -48,6 +50,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn breaker(self, caller: &Caller, target: &str) -> Result<BreakerView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -58,6 +61,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn set_breaker(
         self,
         caller: &Caller,

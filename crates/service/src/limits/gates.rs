@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -73,11 +74,12 @@ pub struct Claimant {
     pub share: u32,
 }
 
-impl LimitService<'_> {
+impl<'a> LimitService<'a> {
     /// Creates a pool or limit, or changes its capacity, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_gate(
         self,
         caller: &Caller,
@@ -91,6 +93,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_limit(
         self,
         caller: &Caller,
@@ -119,6 +122,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn gate(self, caller: &Caller, gate: &ConcurrencyLimit) -> Result<GateView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -129,6 +133,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn gates(self, caller: &Caller, kind: GateKind) -> Result<Vec<GateView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -143,6 +148,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_gate(self, caller: &Caller, gate: ConcurrencyLimit) -> Result<(), ServiceError> {
         caller.may(Permission::ManageLimits)?;
         self.execute(caller, Intent::Shared(Request::DeleteGate { gate })).await.map(|_| ())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::Stage;
 use escapement_domain::identifier::ExecutionId;
@@ -30,11 +31,12 @@ pub struct QueueView {
     pub running: usize,
 }
 
-impl LimitService<'_> {
+impl<'a> LimitService<'a> {
     /// Lists the queues that have waiting or running executions, or are paused.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn queues(self, caller: &Caller) -> Result<Vec<QueueView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -46,6 +48,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn queue(self, caller: &Caller, name: &str) -> Result<QueueView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -56,6 +59,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn pause_queue(
         self,
         caller: &Caller,
@@ -71,6 +75,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn set_priority(
         self,
         caller: &Caller,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::hook::HookRequest;
@@ -38,11 +39,12 @@ pub struct QuotaView {
     pub stored_bytes: u64,
 }
 
-impl LimitService<'_> {
+impl<'a> LimitService<'a> {
     /// Sets a tenant's quota. The default is unlimited.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_quota(
         self,
         caller: &Caller,
@@ -62,6 +64,7 @@ impl LimitService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn quotas(self, caller: &Caller) -> Result<Vec<QuotaView>, ServiceError> {
         let all = caller.may(Permission::ManageCluster).is_ok();
         if !all {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
@@ -79,11 +80,12 @@ pub(crate) fn signed_task(secret: &[u8; 32], key: &str) -> Option<TaskId> {
     is_code_of(secret, &task.0.to_be_bytes(), given).then_some(task)
 }
 
-impl MonitorService<'_> {
+impl<'a> MonitorService<'a> {
     /// Checks that a task can be pinged and that the caller may get its ping URL.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn pingable(self, caller: &Caller, id: TaskId) -> Result<(), ServiceError> {
         self.await_readable(caller.consistency).await?;
         self.execution_service().may_operate(caller, id)?;
@@ -98,6 +100,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn task_ping_keys(
         self,
         caller: &Caller,
@@ -119,6 +122,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn tenant_ping_key(
         self,
         caller: &Caller,
@@ -146,6 +150,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchTask`] if the key is not valid.
+    #[boxed('a)]
     pub async fn ping_target(self, key: &str, secret: Option<&[u8; 32]>) -> Result<PingTarget, ServiceError> {
         self.barrier().await?;
         let stored = self.deps.machine.read(|replica| {
@@ -174,6 +179,7 @@ impl MonitorService<'_> {
 
     /// Stores the digests of the keys that were handed out before the cluster had monitors, so that the next
     /// backup covers jobs that rarely ping. Returns once all are stored.
+    #[boxed('a)]
     pub async fn store_migrated_ping_keys(self, secret: &[u8; 32]) {
         let is_migrated =
             |replica: &Replica| replica.format() >= FORMAT && !replica.monitors().is_migrating();

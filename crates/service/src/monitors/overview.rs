@@ -1,5 +1,6 @@
 //! Lists monitors by urgency, with a bounded scan.
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::MonitorState;
 use escapement_security::Permission;
@@ -39,11 +40,12 @@ pub struct MonitorOverview {
     pub unscanned: Option<TaskId>,
 }
 
-impl MonitorService<'_> {
+impl<'a> MonitorService<'a> {
     /// Counts and lists up to [`OVERVIEW_MONITORS_MAX`] monitors.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn overview(
         self,
         caller: &Caller,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent, TaskChangeRequest, TaskChangeRequests};
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::failure::{Failure, FailureClass};
@@ -78,11 +79,12 @@ pub(crate) fn tenant_of(replica: &Replica, id: TaskId) -> Option<Arc<str>> {
     tenants.find(|(number, _)| replica.task(*number, id).is_some()).map(|(_, tenant)| tenant.name.clone())
 }
 
-impl MonitorService<'_> {
+impl<'a> MonitorService<'a> {
     /// Handles a ping for a task of any tenant, with the text that the job sent.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn ping(self, id: TaskId, signal: Signal, output: &str) -> Result<(), ServiceError> {
         self.barrier().await?;
         let tenant =
@@ -95,6 +97,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn record_ping(
         self,
         caller: &Caller,
@@ -125,6 +128,7 @@ impl MonitorService<'_> {
     /// # Errors
     /// [`ServiceError::NoSuchTask`] if there is none and `create` is not set; [`ServiceError::SeveralNamed`] if
     /// the slug is ambiguous, or is the name of a task that is not a monitor and cannot be created.
+    #[boxed('a)]
     pub async fn monitor_with_slug(
         self,
         caller: &Caller,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::{FORMAT, Monitor, MonitorState, grace_of};
 use escapement_domain::replica::Replica;
@@ -39,7 +40,7 @@ impl MonitorView {
     }
 }
 
-impl MonitorService<'_> {
+impl<'a> MonitorService<'a> {
     /// Whether a task of the caller's tenant is a monitor, in this node's state.
     #[must_use]
     pub fn is_monitor(self, caller: &Caller, id: TaskId) -> bool {
@@ -66,6 +67,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn monitor(self, caller: &Caller, id: TaskId) -> Result<Option<MonitorView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -80,6 +82,7 @@ impl MonitorService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn monitors(
         self,
         caller: &Caller,

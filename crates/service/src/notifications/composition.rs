@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
@@ -128,7 +129,7 @@ impl From<&Detail> for Subject {
 /// waits for the steps before it, for a snooze and for quiet hours.
 fn explain_escalation(message: &mut Message, tracker: &Tracker, step: u8, now: Timestamp) {
     let reported: BTreeMap<u64, Timestamp> =
-        tracker.incidents().values().filter_map(|open| Some((open.number, open.reported_at?))).collect();
+        tracker.incidents().values().filter_map(|open| Some((open.number, open.reported_at?))).collect_tree();
     for subject in message.subjects.iter_mut().chain(&mut message.more_subjects) {
         subject.escalation = Some(match subject.incident.as_ref().and_then(|of| reported.get(&of.number)) {
             Some(at) => format!("not acknowledged for {}", Span::seconds(now.since(*at).0 / 1_000)),

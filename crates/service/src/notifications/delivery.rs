@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::incident::{self, IncidentRequest, Log, Outcome};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::planted::{self, Bug};
@@ -36,7 +37,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// entry.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-impl NotificationService<'_> {
+impl<'a> NotificationService<'a> {
     /// Returns the tenant, name and version of every notification in the cluster.
     pub fn all_notifications(self) -> Vec<(Arc<str>, Arc<str>, u32)> {
         self.deps.machine.read(|replica| {
@@ -54,6 +55,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]: call it again after a moment.
+    #[boxed('a)]
     pub async fn notify_next(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let has_incidents = |replica: &Replica| (replica.format() >= incident::FORMAT).then_some(());
         if self.deps.machine.read(has_incidents).is_none() {

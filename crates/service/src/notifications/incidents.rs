@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{
@@ -132,7 +133,7 @@ impl IncidentView {
     }
 }
 
-impl NotificationService<'_> {
+impl<'a> NotificationService<'a> {
     /// The incidents and outboxes of a notification, once it has a policy.
     pub(super) fn tracker(self, tenant: &str, name: &str) -> Option<Arc<Tracker>> {
         self.deps
@@ -181,6 +182,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn acknowledge_incident(
         self,
         caller: &Caller,
@@ -204,6 +206,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn undelivered(
         self,
         caller: &Caller,
@@ -244,6 +247,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn resend(
         self,
         caller: &Caller,
@@ -261,6 +265,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn discard(
         self,
         caller: &Caller,

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_security::Permission;
 
 use super::{IncidentView, NotificationService, ProblemLink};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
-impl NotificationService<'_> {
+impl<'a> NotificationService<'a> {
     /// Returns the names of the notifications that have a failing destination.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn failing_notifications(self, caller: &Caller) -> Result<Vec<Arc<str>>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;

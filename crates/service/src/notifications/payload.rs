@@ -10,15 +10,16 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
 use escapement_domain::timestamp::Timestamp;
 use hmac::{Hmac, Mac as _};
+pub(super) use pagerduty::pagerduty;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 use sha2::Sha256;
 
 use super::message::{Detail, Message};
-pub(super) use pagerduty::pagerduty;
 
 /// The largest request body of a webhook.
 const WEBHOOK_BYTES_MAX: usize = 256 * 1024;
@@ -152,7 +153,7 @@ pub(super) fn program(program: String, args: Vec<String>, message: &Message) -> 
     ];
     let mut action = ProcessAction::new(program);
     action.args = args;
-    action.env = env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    action.env = env.into_iter().map(|(name, value)| (name.to_owned(), value)).collect_tree();
     action.stdin = Some(message.document_within(PROGRAM_INPUT_BYTES_MAX));
     Action::Process(action)
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
@@ -115,7 +116,7 @@ fn json(value: &impl serde::Serialize) -> Result<String, ServiceError> {
     serde_json::to_string(value).map_err(|error| ServiceError::internal(error.to_string()))
 }
 
-impl NotificationService<'_> {
+impl<'a> NotificationService<'a> {
     /// Whether a tenant has a notification of this name.
     pub(crate) fn has_notification(self, tenant: &str, name: &str) -> bool {
         let find =
@@ -140,6 +141,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_notification(
         self,
         caller: &Caller,
@@ -236,6 +238,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn notification(self, caller: &Caller, name: &str) -> Result<NotificationView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -246,6 +249,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn notifications(self, caller: &Caller) -> Result<Vec<NotificationView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -262,6 +266,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         self.require_notification(caller, name).await?;
@@ -283,6 +288,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn acknowledge(
         self,
         caller: &Caller,
@@ -302,6 +308,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn linked_problem(self, link: &ProblemLink) -> Result<Option<ProblemView>, ServiceError> {
         self.barrier().await?;
         let view = self.view_notification(&link_caller(link), &link.notification)?;
@@ -314,6 +321,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn acknowledge_by_link(
         self,
         link: &ProblemLink,
@@ -329,6 +337,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn replay_notification(
         self,
         caller: &Caller,
@@ -346,6 +355,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NotTaken`] if the channel did not accept the message.
+    #[boxed('a)]
     pub async fn send_report(
         self,
         caller: &Caller,

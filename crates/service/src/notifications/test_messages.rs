@@ -1,5 +1,6 @@
 //! Sends a test message to every destination of a notification.
 
+use escapement_boxed::boxed;
 use escapement_domain::incident::{Destination, IncidentRequest, Outcome};
 use escapement_security::Permission;
 use futures::future::join_all;
@@ -18,11 +19,12 @@ struct TestResult {
     outcome: Result<Option<DeliveryWarning>, String>,
 }
 
-impl NotificationService<'_> {
+impl<'a> NotificationService<'a> {
     /// Sends a test message to every destination of a notification, including its escalation steps.
     ///
     /// # Errors
     /// [`ServiceError::NotTaken`], with the result of each destination, if one did not accept the message.
+    #[boxed('a)]
     pub async fn test_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         self.test_notification_with_warning(caller, name).await.map(drop)
     }
@@ -31,6 +33,7 @@ impl NotificationService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NotTaken`], with the result of each destination, if one did not accept the message.
+    #[boxed('a)]
     pub async fn test_notification_with_warning(
         self,
         caller: &Caller,

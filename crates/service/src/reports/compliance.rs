@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Range, Totals};
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record, link};
 use escapement_security::Permission;
@@ -61,12 +62,13 @@ impl ChainCheck {
     }
 }
 
-impl ReportService<'_> {
+impl<'a> ReportService<'a> {
     /// Collects compliance data for the caller's tenant over a time range. The hash chain is verified from
     /// its first event; in a long log, partly from digests of earlier verifications.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn compliance(self, caller: &Caller, range: Range) -> Result<Compliance, ServiceError> {
         caller.may(Permission::Audit)?;
         self.await_history(caller.consistency).await?;

@@ -13,14 +13,14 @@ mod tests;
 mod text;
 
 use escapement_audit::fires::Range;
+use escapement_boxed::boxed;
 use escapement_domain::timestamp::{Span, Timestamp};
+pub use table::table;
 
 use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
 use crate::read_models::{QUARTER, UNDIGESTED_EVENTS_MAX};
 use crate::{Caller, Service, ServiceError};
-
-pub use table::table;
 
 crate::feature::feature_service! {
     /// Reports.
@@ -82,6 +82,7 @@ impl Report {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed]
     pub async fn make(service: &Service, caller: &Caller, query: ReportQuery) -> Result<Self, ServiceError> {
         let from = query.from();
         let to = query.to;

@@ -7,8 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_security::Permission;
 
 use super::ReportService;
 use crate::caller::{Caller, Consistency};
@@ -16,7 +19,6 @@ use crate::error::ServiceError;
 pub use crate::read_models::{ExecutionAggregates, Percentiles};
 use crate::read_models::{ExecutionMetrics, ExecutionQuery, QUARTER, RollupCollector, TimeWindow};
 use crate::tasks::listing::TaskFilter;
-use escapement_security::Permission;
 
 /// Maximum executions scanned individually for one response.
 pub const EXECUTIONS_MAX: usize = 250_000;
@@ -127,12 +129,13 @@ impl Statistics {
     }
 }
 
-impl ReportService<'_> {
+impl<'a> ReportService<'a> {
     /// Computes statistics for a time range; `None` if it has more than [`EXECUTIONS_MAX`] executions and
     /// the step is not a multiple of a quarter of an hour.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn statistics(
         self,
         caller: &Caller,
@@ -187,6 +190,7 @@ impl ReportService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn statistics_of(
         self,
         caller: &Caller,
@@ -208,7 +212,7 @@ impl ReportService<'_> {
                     .tasks
                     .into_iter()
                     .map(|(task, rollup)| (task, rollup.metrics))
-                    .collect());
+                    .collect_tree());
             }
             self.look_up(tenant, &reached, &mut tally).await?;
         }
@@ -339,11 +343,11 @@ impl ReportService<'_> {
 #[cfg(test)]
 mod tests {
     use escapement_domain::command::Programs;
+    use escapement_formats::json;
+    use escapement_security::Role;
 
     use super::*;
     use crate::testing::{NOW, TestNode, caller};
-    use escapement_formats::json;
-    use escapement_security::Role;
 
     /// Exact counting and summed aggregates give the same result.
     #[actix_web::test]

@@ -1,6 +1,7 @@
 //! Backfills: running the occurrences of a past time range with limited concurrency.
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::replica::backfills::Backfill;
@@ -36,11 +37,12 @@ pub struct BackfillView {
     pub left: u32,
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Runs the occurrences of a past time range.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn backfill(
         self,
         caller: &Caller,
@@ -66,6 +68,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn backfills(self, caller: &Caller, task: TaskId) -> Result<Vec<BackfillView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -77,6 +80,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn cancel_backfill(
         self,
         caller: &Caller,

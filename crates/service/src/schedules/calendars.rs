@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::calendars::StoredCalendar;
@@ -40,11 +41,12 @@ pub struct CalendarPage {
     pub next: Option<Arc<str>>,
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Creates or replaces a calendar, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_calendar(
         self,
         caller: &Caller,
@@ -66,6 +68,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn calendar(self, caller: &Caller, name: &str) -> Result<CalendarView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -76,6 +79,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn calendars(
         self,
         caller: &Caller,
@@ -101,6 +105,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_calendar(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
         self.execute(caller, Intent::Shared(Request::DeleteCalendar { name: name.into() })).await.map(|_| ())

@@ -12,6 +12,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range};
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -94,12 +96,13 @@ impl TaskHistory {
     }
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Explains a task of the caller's tenant, even a deleted one: its schedule, its next `count` fires, what
     /// it is waiting for, and the outcome at time `at`.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn explain(
         self,
         caller: &Caller,
@@ -400,7 +403,7 @@ fn upcoming(
     fires: &[Timestamp],
     count: usize,
 ) -> Vec<DisplayedInstant> {
-    let mut notes: BTreeMap<Timestamp, Vec<String>> = fires.iter().map(|at| (*at, Vec::new())).collect();
+    let mut notes: BTreeMap<Timestamp, Vec<String>> = fires.iter().map(|at| (*at, Vec::new())).collect_tree();
     let last = if fires.len() < count { Timestamp::MAX } else { fires.last().copied().unwrap_or(now) };
     let mut note = |at: Timestamp, note: String| {
         if at > now && at <= last {

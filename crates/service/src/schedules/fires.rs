@@ -16,23 +16,23 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_actors::projection::{Failure, PruneGuard};
+use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Seed, Totals};
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::shard::original_of;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
+use escapement_formats::json::ValidationError;
 use parking_lot::Mutex;
-
-use super::ScheduleService;
 
 pub(super) use self::from_state::calendars_unchanged_since;
 use self::timers::{BasesWithoutTimers, TIMERS_MAX};
+use super::ScheduleService;
 use crate::audit::service::may_audit;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::EventQuery;
-use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Seed, Totals};
-use escapement_formats::json::ValidationError;
 
 /// Events read per batch.
 const PAGE: usize = 1_000;
@@ -144,12 +144,13 @@ pub(crate) enum Source {
     Task(TaskId, Option<Stream>),
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Returns the outcome of every scheduled occurrence and timer in a range. Naming a tenant other than the
     /// caller's requires a cluster-admin.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn audit_fires(
         self,
         caller: &Caller,

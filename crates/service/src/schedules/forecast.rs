@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
@@ -81,11 +82,12 @@ pub struct TenantLoad {
     pub peak: Option<Peak>,
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Forecasts the fires of active tasks, assuming that nothing changes.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn forecast(self, caller: &Caller, query: &ForecastQuery) -> Result<Load, ServiceError> {
         caller.may(if query.all { Permission::AuditAllTenants } else { Permission::Read })?;
         self.await_readable(caller.consistency).await?;
@@ -111,6 +113,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn recent_forecast(
         self,
         caller: &Caller,

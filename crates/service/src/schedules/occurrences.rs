@@ -1,6 +1,7 @@
 //! Manually skips or moves single upcoming occurrences.
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::{Change, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::state::Override;
@@ -11,11 +12,12 @@ use super::ScheduleService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Skips or moves an upcoming occurrence of a task, or restores it.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn change_occurrence(
         self,
         caller: &Caller,
@@ -33,6 +35,7 @@ impl ScheduleService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn changed_occurrences(
         self,
         caller: &Caller,

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
@@ -36,11 +37,12 @@ pub struct Upcoming {
     pub at: Timestamp,
 }
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// The next fires over all tasks of the caller's tenant, at most `limit` of them.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn upcoming(self, caller: &Caller, limit: usize) -> Result<Vec<Upcoming>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;

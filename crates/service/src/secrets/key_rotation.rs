@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -85,12 +86,13 @@ fn refused(reason: String) -> ServiceError {
     ClusterError::Refused { reason }.into()
 }
 
-impl SecretService<'_> {
+impl<'a> SecretService<'a> {
     /// Re-encrypts every secret and notification channel that is not encrypted with the current master key.
     ///
     /// # Errors
     /// [`ClusterError::Refused`] unless every member encrypts with the same key. After any error it is safe
     /// to call this again.
+    #[boxed('a)]
     pub async fn rotate_master_key(self, caller: &Caller) -> Result<KeyRotation, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.require_format(FORMAT, "key rotation").await?;

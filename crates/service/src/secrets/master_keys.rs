@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::security::EncryptedKind;
 use escapement_security::{KeyId, Permission};
@@ -124,7 +125,7 @@ impl MasterKeyStatus {
     }
 }
 
-impl SecretService<'_> {
+impl<'a> SecretService<'a> {
     /// Counts the values in this node's state by their master key.
     pub fn master_key_usage(self) -> BTreeMap<Option<KeyId>, ValueCounts> {
         self.deps.machine.read(|replica| {
@@ -149,6 +150,7 @@ impl SecretService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`].
+    #[boxed('a)]
     pub async fn cluster_status_with_keys(
         self,
         caller: &Caller,

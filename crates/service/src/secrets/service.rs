@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{placed_actions, warnings};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -89,11 +90,12 @@ pub fn secret_source(machine: Arc<Machine>, vault: Vault) -> SecretSource {
     })
 }
 
-impl SecretService<'_> {
+impl<'a> SecretService<'a> {
     /// Creates a secret or replaces its value, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_secret(
         self,
         caller: &Caller,
@@ -107,6 +109,7 @@ impl SecretService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn change_secret(
         self,
         caller: &Caller,
@@ -154,6 +157,7 @@ impl SecretService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn secrets(self, caller: &Caller) -> Result<Vec<SecretView>, ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         self.await_readable(caller.consistency).await?;
@@ -168,6 +172,7 @@ impl SecretService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_secret(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         if self.deps.machine.read(Replica::format) < FORMAT {

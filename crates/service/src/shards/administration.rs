@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::command::Idempotency;
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{Location, ShardRejection};
@@ -101,11 +102,12 @@ pub(super) enum AdminError {
     Rejected(Rejection),
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Starts a move, unless the tenant is on its way to that shard or is there. Returns the shard's name too.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn request_move(
         self,
         caller: &Caller,
@@ -131,6 +133,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn find_move(self, caller: &Caller, tenant: &str) -> Result<MoveReport, ServiceError> {
         self.find_existing(caller, tenant, |phase| phase == MovePhase::Draining).await
     }
@@ -139,6 +142,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn request_abort(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let found = self.find_existing(caller, tenant, |phase| phase != MovePhase::Moved).await?;
         if found.view.phase == MovePhase::Here {
@@ -152,6 +156,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn request_abandonment(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let found = self.find_existing(caller, tenant, |phase| phase == MovePhase::Arriving).await?;
         if found.view.phase == MovePhase::Here {
@@ -164,6 +169,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]. If copies remain, it names their shards, and the call can be repeated.
+    #[boxed('a)]
     pub async fn delete_everywhere(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let mut others = self.peers();
         if others.is_empty() {

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Hash;
@@ -111,6 +112,7 @@ impl<'a> ShardService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::ShardUnavailable`] if a shard that may know it does not respond.
+    #[boxed('a)]
     pub async fn owner_of(self, credential: &OpaqueCredential) -> Result<Option<Arc<str>>, ServiceError> {
         if let Some(tenant) = self.deps.machine.read(|replica| credential.owner_in(replica)) {
             return Ok(Some(tenant));
@@ -138,6 +140,7 @@ impl<'a> ShardService<'a> {
     ///
     /// # Errors
     /// [`TokenError`] if it was revoked or its user is disabled.
+    #[boxed('a)]
     pub async fn check_token_at_home(self, holder: &Principal, id: Option<String>) -> Result<(), TokenError> {
         let bearer = Bearer::Token { subject: holder.subject.as_str().into(), id };
         match timeout(QUERY_TIMEOUT, self.standing_at_home(&holder.tenant, bearer)).await {
@@ -151,6 +154,7 @@ impl<'a> ShardService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::ShardUnavailable`] if that shard does not respond.
+    #[boxed('a)]
     pub async fn check_key_at_home(
         self,
         key: &ApiKeyText,

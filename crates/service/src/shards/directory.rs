@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::{FORMAT, Location, ShardRequest, ShardStep};
@@ -67,11 +68,12 @@ pub(super) enum IfNew {
     AssignTo(Arc<str>),
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Where a tenant lives. It is neither assigned nor created.
     ///
     /// # Errors
     /// [`ServiceError::ShardUnavailable`] if a shard that may have it does not respond.
+    #[boxed('a)]
     pub async fn locate(self, tenant: &str) -> Result<Location, ServiceError> {
         Ok(match self.resolve_tenant(tenant, IfNew::Ignore).await? {
             Location::Here => self.deps.machine.read(|replica| replica.location(tenant)),
@@ -83,6 +85,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Unprepared`] if the name belongs to another shard.
+    #[boxed('a)]
     pub async fn claim_name(self, tenant: &str) -> Result<(), ServiceError> {
         match self.resolve_tenant(tenant, IfNew::AssignTo(self.deps.name.clone())).await? {
             Location::At(shard) => Err(ServiceError::Unprepared {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use escapement_boxed::boxed;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::security::EncryptedKind;
@@ -106,11 +107,12 @@ fn check_applied(replica: &Replica, request: &ShardRequest) -> Result<(), Servic
     }
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Applies the next step of an export. The first one starts a new epoch, which discards an unfinished import.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn import_step(
         self,
         caller: &Caller,
@@ -162,6 +164,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn resume_tenant(
         self,
         caller: &Caller,

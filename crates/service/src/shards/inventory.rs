@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
@@ -73,11 +75,12 @@ pub struct Inventory {
     pub shards: Vec<(Arc<str>, Option<String>)>,
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Lists the tenants of this cluster and of all other shards.
     ///
     /// # Errors
     /// [`ServiceError`], only for a failure of this cluster.
+    #[boxed('a)]
     pub async fn inventory(self, caller: &Caller) -> Result<Inventory, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.await_readable(caller.consistency).await?;
@@ -153,7 +156,7 @@ impl ShardService<'_> {
 /// Every tenant that a cluster knows of, with the number of its current hash chain there.
 fn known_tenants(replica: &Replica) -> Vec<(LocalTenant, Option<TenantId>)> {
     let mut has_copy: BTreeMap<&str, bool> =
-        replica.residencies().keys().map(|name| (&**name, false)).collect();
+        replica.residencies().keys().map(|name| (&**name, false)).collect_tree();
     for (number, chain) in (0..).map(TenantId).zip(replica.tenants()) {
         let original = original_of(&chain.name);
         let is_empty = replica.is_gone(number) || chain.head == replica.chain_begin(number);

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::Request;
 use escapement_domain::replica::CLUSTER_TENANT;
@@ -120,7 +121,7 @@ pub(super) fn shard_caller(shard: &str) -> Caller {
     }
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Connects this node to the other shards, and runs moves on the current `LocalSet` while it is the leader. Only
     /// the first call has an effect.
     pub fn connect(self, link: Arc<dyn ShardLink>) {
@@ -137,6 +138,7 @@ impl ShardService<'_> {
     }
 
     /// Serves a request of the shard `from`, which the caller has authenticated.
+    #[boxed('a)]
     pub async fn serve_link(self, from: &str, request: &[u8]) -> Vec<u8> {
         match codec::decode::<_, LINK_MESSAGE_BYTES_MAX>("request of a shard", request) {
             Ok(LinkRequest::Status { tenant, epoch }) => {

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::shard::{ShardRequest, ShardStep, original_of};
@@ -78,7 +80,7 @@ fn tenants_of(replica: &Replica) -> Tenants {
     names
         .filter(|name| *name != CLUSTER_TENANT)
         .map(|name| (name.into(), Presence::of(replica, name)))
-        .collect()
+        .collect_tree()
 }
 
 impl Description {
@@ -138,7 +140,7 @@ pub(super) async fn monitor(service: Service, shard: Arc<str>) {
     }
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// The shard that assigns new tenants; `None` if this cluster is not a shard.
     pub fn directory(self) -> Option<Arc<str>> {
         Some(self.shard_settings()?.directory.clone())
@@ -161,6 +163,7 @@ impl ShardService<'_> {
     }
 
     /// Compares this cluster with another shard now.
+    #[boxed('a)]
     pub async fn link_status(self, shard: &str) -> LinkStatus {
         if self.shard_settings().is_none() || *shard == *self.deps.name {
             return LinkStatus::Linked;
@@ -179,6 +182,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::ShardUnavailable`], without the reason, which may name other tenants.
+    #[boxed('a)]
     pub async fn require_link(self, shard: &str) -> Result<(), ServiceError> {
         let is_linked = || self.shards.routing.verdicts.lock().get(shard).map(|it| it.refusal.is_none());
         if is_linked().is_none() {
@@ -228,7 +232,9 @@ impl ShardService<'_> {
             tenants: self.deps.machine.read(tenants_of),
             moves: self.deps.machine.read(|replica| {
                 let names = replica.residencies().keys();
-                names.filter_map(|name| Some((name.clone(), replica.former_shards(name)?.clone()))).collect()
+                names
+                    .filter_map(|name| Some((name.clone(), replica.former_shards(name)?.clone())))
+                    .collect_tree()
             }),
         })
     }

@@ -2,6 +2,12 @@
 //!
 //! Each step follows from this cluster's state and the target's status alone, so a new leader continues where the
 //! previous one stopped. The state machines make every decision, and a deposed leader's steps do no harm.
+//!
+//! 1. The source copies the tenant's records, output and artifacts to the target, while the tenant keeps working.
+//! 2. It commits the handover, which freezes the tenant's state. Requests now wait.
+//! 3. It sends the remaining records and the state. The target verifies them and commits the takeover, and requests
+//!    are forwarded there.
+//! 4. It relays the results of the attempts that still run on the source's nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{
@@ -115,11 +116,12 @@ impl MoveView {
     }
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Starts moving a tenant to another shard, unless that move has already started or ended.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn start_move(self, caller: &Caller, tenant: &str, to: &str) -> Result<(), ServiceError> {
         let (epoch, place) = self.current_move(caller, tenant).await?;
         if !self.peers().iter().any(|peer| **peer == *to) {
@@ -144,6 +146,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn abort_move(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let (epoch, place) = self.current_move(caller, tenant).await?;
         let reason = format!("aborted by {}", caller.principal.subject).into();
@@ -165,6 +168,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn abandon_source(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let (epoch, Place::Arrived(_) | Place::Here) = self.current_move(caller, tenant).await? else {
             return Err(ServiceError::Unprepared {
@@ -178,6 +182,7 @@ impl ShardService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn move_status(self, caller: &Caller, tenant: &str) -> Result<MoveView, ServiceError> {
         self.current_move(caller, tenant).await?;
         let mut view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::ShardRequest;
 use futures::future::try_join_all;
@@ -24,6 +25,7 @@ impl PeerTenants {
     ///
     /// # Errors
     /// [`LinkError`] if none of its nodes responds, or it has no leader.
+    #[boxed]
     pub async fn fetch(&mut self, link: &dyn ShardLink, shard: &str) -> Result<(), LinkError> {
         let description = LinkRequest::Routing(Box::new(RoutingRequest::Describe)).send(link, shard).await?;
         self.0.insert(shard.into(), description);
@@ -56,8 +58,9 @@ pub(super) struct LastMove {
     presence: Presence,
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// The epoch of a move that brought a tenant here, if a restore has lost it and all other shards confirm that.
+    #[boxed('a)]
     pub async fn lost_arrival(self, tenant: &str) -> Option<u64> {
         let peers = self.peers();
         let moves = try_join_all(peers.iter().map(|shard| self.last_move_on(shard, tenant))).await.ok()?;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_boxed::boxed;
 use escapement_domain::codec;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::ExecutionId;
@@ -104,11 +105,12 @@ impl Service {
     }
 }
 
-impl ShardService<'_> {
+impl<'a> ShardService<'a> {
     /// Where a tenant's request goes. An authenticated one gets a new tenant assigned.
     ///
     /// # Errors
     /// [`ServiceError::ShardUnavailable`] if a shard that has to be asked does not respond.
+    #[boxed('a)]
     pub async fn route(
         self,
         tenant: &str,
@@ -142,6 +144,7 @@ impl ShardService<'_> {
     }
 
     /// Waits until a tenant is no longer in transit.
+    #[boxed('a)]
     pub async fn await_transit(self, tenant: &str) {
         self.await_move_step(|| self.known_location(tenant) != Some(Location::InTransit)).await;
     }

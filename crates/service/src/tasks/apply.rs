@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     RequestedState, TaskDefinition, TaskNames, predecessor_names, written_name,
 };
@@ -61,13 +62,14 @@ struct ApplyRequest<'a> {
     delete: BTreeMap<TaskId, Arc<str>>,
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Creates or replaces the tasks under `tasks` by name, and deletes those whose ids are under `delete`.
     /// Tasks that already match are left alone. A dry run changes nothing but returns the same errors.
     ///
     /// # Errors
     /// [`TaskChangeError`]. Nothing was changed, unless the error is [`ServiceError::Unknown`] or
     /// [`ServiceError::Behind`].
+    #[boxed('a)]
     pub async fn apply_tasks(
         self,
         caller: &Caller,

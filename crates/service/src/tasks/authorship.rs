@@ -4,6 +4,8 @@
 //! attempt starts: see [`builtin_rights`](crate::access::builtin_rights) and
 //! [`secret_scopes`](crate::secrets::scopes). A definition without an author was saved by its owner without a
 //! label limit, or before format 15.
+//!
+//! The replica itself starts no attempt for a disabled owner (`replica/owners`).
 
 use std::sync::Arc;
 

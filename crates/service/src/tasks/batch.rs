@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, TaskChangeRequests};
 use escapement_actors::task::dry_run;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Changed;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_formats::json::ValidationError;
@@ -61,7 +62,7 @@ fn named_by(changes: &TaskChangeRequests) -> BTreeMap<Arc<str>, TaskReferences> 
     let items = changes.items.iter();
     items
         .filter_map(|(pointer, change)| Some((pointer.clone(), TaskReferences::by(change.definition()?))))
-        .collect()
+        .collect_tree()
 }
 
 /// Converts the outcome of a change command to the client's result.

@@ -8,6 +8,7 @@
 
 use escapement_actors::intent::{Draft, Intent};
 use escapement_actors::task::parts;
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, ValidatedTask};
 use escapement_domain::command::{Idempotency, Request};
 use escapement_domain::identifier::TaskId;
@@ -43,11 +44,12 @@ pub enum BulkOutcome {
     Failed(ServiceError),
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Creates tasks independently, and returns one outcome per item, in order.
     ///
     /// # Errors
     /// [`ServiceError`] if nothing was attempted.
+    #[boxed('a)]
     pub async fn create_tasks(
         self,
         caller: &Caller,
@@ -121,6 +123,7 @@ impl TaskService<'_> {
     /// # Errors
     /// [`ServiceError`]; then none is created, unless it is [`ServiceError::Unknown`] or
     /// [`ServiceError::Behind`].
+    #[boxed('a)]
     pub async fn create_tasks_atomically(
         self,
         caller: &Caller,

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, TaskNames, ValidatedTask, predecessor_names};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Idempotency;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
@@ -56,11 +58,12 @@ pub struct PlannedTask {
     pub warnings: Vec<String>,
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Returns the only task with this name.
     ///
     /// # Errors
     /// [`ServiceError::NoTaskNamed`]; [`ServiceError::SeveralNamed`], with some of the candidates.
+    #[boxed('a)]
     pub async fn task_named(self, caller: &Caller, name: &str) -> Result<TaskId, ServiceError> {
         let filter = TaskFilter { name: Some(name.to_owned()), ..TaskFilter::default() };
         let found = self.tasks(caller, &filter, None, CANDIDATES_MAX).await?.items;
@@ -78,6 +81,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`], only if there are such names.
+    #[boxed('a)]
     pub async fn names_in(self, caller: &Caller, tasks: &[Node<'_>]) -> Result<TaskNames, ServiceError> {
         let names: BTreeSet<String> = tasks.iter().copied().flat_map(predecessor_names).collect();
         if !names.is_empty() {
@@ -103,7 +107,7 @@ impl TaskService<'_> {
     }
 
     async fn tasks_named_in_one_pass(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
-        let mut resolved: TaskNames = names.into_iter().map(|name| (name, Vec::new())).collect();
+        let mut resolved: TaskNames = names.into_iter().map(|name| (name, Vec::new())).collect_tree();
         let mut after = None;
         loop {
             after = self.deps.machine.read(|replica| {
@@ -136,6 +140,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn put_task_named(
         self,
         caller: &Caller,
@@ -176,6 +181,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// The same as for a real put.
+    #[boxed('a)]
     pub async fn plan_task_named(
         self,
         caller: &Caller,

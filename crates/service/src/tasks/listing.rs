@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::bloom_index::BloomQuery;
 use escapement_domain::schedule::calendar::Calendar;
@@ -108,11 +109,12 @@ fn contains_ignoring_case(text: &str, part: &str) -> bool {
         || text.as_bytes().windows(part.len()).any(|some| some.eq_ignore_ascii_case(part.as_bytes()))
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Lists the tasks whose ids follow `after`.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn tasks(
         self,
         caller: &Caller,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_documents::tasks::run_values;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -17,11 +18,12 @@ use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// As [`TaskService::run_task`]. `body` is the request, such as `{"parameters": {"database": "crm"}}`.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] if a value is missing, unknown or rejected by its schema.
+    #[boxed('a)]
     pub async fn run_task_with(
         self,
         caller: &Caller,

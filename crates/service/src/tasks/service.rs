@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent};
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     ProgramsOffered, Purpose, RequestedState, TaskNames, ValidatedTask, ValidationContext, check_among,
 };
@@ -29,7 +30,7 @@ use crate::read_models::ExecutionRow;
 /// The format version that introduced timed pauses and a task's `notify` list.
 const PAUSE_TERMS_FORMAT: u8 = 12;
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Validates a new task; `pointer` is its position in the document. With an idempotency key, a time in
     /// the past is not rejected here, because the request may have been executed before that time passed.
     ///
@@ -98,6 +99,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn create_written(self, caller: &Caller, node: Node<'_>) -> Result<TaskView, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
         let errors = match self.check_new_among(caller, node, "", &names) {
@@ -119,6 +121,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn create_task(self, caller: &Caller, task: ValidatedTask) -> Result<TaskView, ServiceError> {
         caller.may(Permission::CreateTasks)?;
         let paused = task.state == Some(RequestedState::Paused);
@@ -133,6 +136,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -144,6 +148,7 @@ impl TaskService<'_> {
     /// # Errors
     /// [`ServiceError::Invalid`] with all validation errors, or an error if the task does not exist or the
     /// caller may not change it.
+    #[boxed('a)]
     pub async fn check_replacement(
         self,
         caller: &Caller,
@@ -194,6 +199,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn update_task(
         self,
         caller: &Caller,
@@ -229,6 +235,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn delete_task(
         self,
         caller: &Caller,
@@ -254,6 +261,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn pause_task(
         self,
         caller: &Caller,
@@ -271,6 +279,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn resume_task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         self.operate(caller, id, Intent::OfTask(id, Request::ResumeTask { task: id })).await?;
         self.view(caller, id)
@@ -280,6 +289,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn run_task(self, caller: &Caller, id: TaskId) -> Result<Arc<ExecutionRow>, ServiceError> {
         self.run_task_with(caller, id, None).await
     }
@@ -311,6 +321,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn next_fires(
         self,
         caller: &Caller,

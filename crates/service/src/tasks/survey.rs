@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Task;
@@ -118,11 +119,12 @@ impl TaskSurvey {
     }
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Surveys the matching tasks, taking at most `limit` from each source (see [`SURVEYED_TASKS_MAX`]).
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn survey(
         self,
         caller: &Caller,

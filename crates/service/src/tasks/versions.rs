@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
@@ -33,12 +34,13 @@ pub struct DefinitionVersion {
     pub definition: Definition,
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Returns up to `limit` versions of a task's definition, newest first, starting at `newest` or the
     /// current version. The list ends at the first version whose event was pruned.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn definitions(
         self,
         caller: &Caller,

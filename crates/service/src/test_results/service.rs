@@ -1,5 +1,6 @@
 //! Queries on test results.
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::Action;
 use escapement_security::Permission;
@@ -46,7 +47,7 @@ struct Coverage {
     problems: Vec<String>,
 }
 
-impl TestResultService<'_> {
+impl<'a> TestResultService<'a> {
     /// Whether an execution has test results, or is the run of a workflow that now has a step with `junit`.
     #[must_use]
     pub fn may_have_results(self, caller: &Caller, row: &ExecutionRow) -> bool {
@@ -62,6 +63,7 @@ impl TestResultService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn execution_tests(
         self,
         caller: &Caller,
@@ -81,6 +83,7 @@ impl TestResultService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn case_history(
         self,
         caller: &Caller,
@@ -100,6 +103,7 @@ impl TestResultService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn flaky_cases(
         self,
         caller: &Caller,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_documents::tasks::is_required_parameter;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
@@ -45,11 +46,12 @@ fn invalid(faults: Vec<ValidationError>) -> ServiceError {
     ServiceError::Invalid { faults }
 }
 
-impl TimerService<'_> {
+impl<'a> TimerService<'a> {
     /// Sets a timer. Returns whether its key was not pending, and the timer.
     ///
     /// # Errors
     /// [`ServiceError`]: denied, no such task, another trigger, invalid, or no response.
+    #[boxed('a)]
     pub async fn set_timer(
         self,
         caller: &Caller,
@@ -88,6 +90,7 @@ impl TimerService<'_> {
     ///
     /// # Errors
     /// As [`TimerService::set_timer`].
+    #[boxed('a)]
     pub async fn set_timers(
         self,
         caller: &Caller,
@@ -114,6 +117,7 @@ impl TimerService<'_> {
     /// # Errors
     /// [`TimerRejection::Fired`] or [`TimerRejection::NotPending`] if no timer with the key is pending; otherwise
     /// denied, no such task, or no response.
+    #[boxed('a)]
     pub async fn cancel_timer(self, caller: &Caller, task: TaskId, key: &str) -> Result<(), ServiceError> {
         let found = self.task_service().require_task(caller, task).await?;
         caller.may_operate(&found.owner)?;
@@ -138,6 +142,7 @@ impl TimerService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]: denied, no such task, or no leader.
+    #[boxed('a)]
     pub async fn timer(
         self,
         caller: &Caller,
@@ -151,6 +156,7 @@ impl TimerService<'_> {
     ///
     /// # Errors
     /// As [`TimerService::timer`].
+    #[boxed('a)]
     pub async fn timers(
         self,
         caller: &Caller,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -24,12 +25,13 @@ pub struct TimerSummary {
     pub obstacle: Option<&'static str>,
 }
 
-impl TimerService<'_> {
+impl<'a> TimerService<'a> {
     /// Lists up to `limit` tasks with a timer trigger by id. Also returns whether tasks without a pending timer
     /// may be missing.
     ///
     /// # Errors
     /// [`ServiceError`]: denied, or no leader.
+    #[boxed('a)]
     pub async fn timer_tasks(
         self,
         caller: &Caller,

@@ -5,10 +5,13 @@
 //! A callback is forwarded to that node, whichever node receives it. A completion is acknowledged once it is
 //! in the log. Invariant: an invalid token changes nothing and gets no explanation. A late completion with a
 //! once-valid token is recorded, even if the waiting node is gone.
+//!
+//! Callback secrets are kept only in the memory of the waiting node, never in the log.
 
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::FailureClass;
@@ -46,11 +49,12 @@ pub trait CallbackRouter: Send + Sync + 'static {
     fn was_good(&self, execution: ExecutionId, token: LeaseToken) -> bool;
 }
 
-impl WorkerService<'_> {
+impl<'a> WorkerService<'a> {
     /// Handles a target's heartbeat.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`] if the attempt has ended or the token does not belong to it.
+    #[boxed('a)]
     pub async fn target_lives(
         self,
         execution: ExecutionId,
@@ -65,6 +69,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// As [`WorkerService::target_lives`].
+    #[boxed('a)]
     pub async fn target_progresses(
         self,
         correlation_id: Arc<str>,
@@ -102,6 +107,7 @@ impl WorkerService<'_> {
     /// # Errors
     /// [`Rejection::StaleLease`], also if the attempt ended in another way at the same time. A late result is
     /// logged as refused.
+    #[boxed('a)]
     pub async fn target_completes(
         self,
         correlation_id: Arc<str>,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Intent};
 use escapement_actors::queue_watch::Ticket;
+use escapement_boxed::boxed;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -81,12 +82,13 @@ pub struct LeaseExtension {
     pub cancel: bool,
 }
 
-impl WorkerService<'_> {
+impl<'a> WorkerService<'a> {
     /// Leases executions from a queue, waiting for the first one. Returns an empty list if none arrives in
     /// time.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn lease(
         self,
         caller: &Caller,
@@ -262,6 +264,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// [`Rejection::StaleLease`] if the attempt has ended or another worker holds the execution.
+    #[boxed('a)]
     pub async fn heartbeat(
         self,
         caller: &Caller,
@@ -285,6 +288,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// [`Rejection::StaleLease`] if the attempt has ended or another worker holds the execution.
+    #[boxed('a)]
     pub async fn report_progress(
         self,
         caller: &Caller,
@@ -306,6 +310,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn result_bytes_max(self, execution: ExecutionId) -> Result<usize, ServiceError> {
         if !execution.is_step() {
             return Ok(RESULT_BYTES_MAX);
@@ -325,6 +330,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// [`Rejection::StaleLease`] if the attempt has already ended or another worker holds the execution.
+    #[boxed('a)]
     pub async fn complete_attempt(
         self,
         caller: &Caller,

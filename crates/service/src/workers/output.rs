@@ -2,6 +2,7 @@
 //!
 //! Does not contain: storing it, which the gateway does as for agents.
 
+use escapement_boxed::boxed;
 use escapement_domain::agent::WORKER_OUTPUT_SINCE;
 use escapement_domain::agent::protocol::{Chunk, Stream};
 use escapement_domain::identifier::ExecutionId;
@@ -84,11 +85,12 @@ impl ReportedLine {
     }
 }
 
-impl WorkerService<'_> {
+impl<'a> WorkerService<'a> {
     /// Stores the lines that continue an attempt's output on this node, and returns how many lines the node has.
     ///
     /// # Errors
     /// [`Rejection::StaleLease`] if the attempt has ended or another worker holds the execution.
+    #[boxed('a)]
     pub async fn append_output(
         self,
         caller: &Caller,

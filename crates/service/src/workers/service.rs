@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_boxed::boxed;
 use escapement_domain::command::Programs;
 use escapement_domain::execution::state::Holder;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
@@ -94,11 +95,12 @@ pub struct NodeWork {
     pub drained: bool,
 }
 
-impl WorkerService<'_> {
+impl<'a> WorkerService<'a> {
     /// Lists the workers by node, with the attempts that they hold for the caller's tenant.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn workers(self, caller: &Caller) -> Result<Vec<WorkerView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -132,6 +134,7 @@ impl WorkerService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn outside_workers(
         self,
         caller: &Caller,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::approval::{CoveredArtifact, StepArtifacts, artifacts_digest, covered_artifacts};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
@@ -198,7 +199,7 @@ fn recorded_decision(
     Ok(recorded)
 }
 
-impl WorkflowService<'_> {
+impl<'a> WorkflowService<'a> {
     /// Whether an execution is an approval that nobody has decided yet.
     #[must_use]
     pub fn awaits_approval(self, id: ExecutionId) -> bool {
@@ -211,6 +212,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn waiting_approvals(self, caller: &Caller) -> Result<Vec<WaitingApproval>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
@@ -227,6 +229,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn review_approvals(
         self,
         approvals: Vec<WaitingApproval>,
@@ -241,6 +244,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`]; [`WorkflowRejection::NoApproval`] if the execution exists but does not wait for one.
+    #[boxed('a)]
     pub async fn review_approval(
         self,
         caller: &Caller,
@@ -263,6 +267,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn decide_approval(
         self,
         caller: &Caller,

@@ -2,6 +2,7 @@
 //! executions.
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -36,11 +37,12 @@ pub struct Published {
     pub complete: bool,
 }
 
-impl WorkflowService<'_> {
+impl<'a> WorkflowService<'a> {
     /// Publishes an event: it fires the tasks of the caller's tenant that listen to it.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn publish(self, caller: &Caller, event: Publication) -> Result<Published, ServiceError> {
         caller.may(Permission::PublishEvents)?;
         let Publication { name, payload } = event;

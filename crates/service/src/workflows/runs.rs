@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -91,11 +93,12 @@ struct RunExecutions {
     last: BTreeMap<TaskId, Arc<ExecutionRow>>,
 }
 
-impl WorkflowService<'_> {
+impl<'a> WorkflowService<'a> {
     /// Returns a run.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn run_of_chain(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;
@@ -107,6 +110,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn cancel_run(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
         self.await_history(caller.consistency).await?;
         let first = self.first_of_run(caller, id)?;
@@ -120,6 +124,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn retry_run(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
         let first = self.first_of_run(caller, id)?;
@@ -206,7 +211,7 @@ impl WorkflowService<'_> {
             result: ended.result.clone(),
         };
         let ends: BTreeMap<TaskId, StepOutcome> =
-            ends.into_iter().map(|(_, task, ended)| (task, end(&ended))).collect();
+            ends.into_iter().map(|(_, task, ended)| (task, end(&ended))).collect_tree();
         Ok(Some(tasks_document(ends.iter().map(|(task, end)| (*task, end)))))
     }
 
@@ -265,7 +270,7 @@ impl WorkflowService<'_> {
         let mut links: BTreeMap<TaskId, Option<Arc<After>>> = self.deps.machine.read(|replica| {
             let graph = replica.chains().graph();
             let members = graph.members(tenant, first_task).into_iter().chain(rows.last.keys().copied());
-            members.map(|task| (task, graph.after(tenant, task).cloned())).collect()
+            members.map(|task| (task, graph.after(tenant, task).cloned())).collect_tree()
         });
         // A manually started step has no predecessors in the run that it starts.
         links.insert(first_task, None);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
@@ -35,11 +36,12 @@ request_body! {
     }
 }
 
-impl WorkflowService<'_> {
+impl<'a> WorkflowService<'a> {
     /// Retries a run of a workflow or chain from what failed, or a workflow from the step named `from`.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn retry_whole_run(
         self,
         caller: &Caller,

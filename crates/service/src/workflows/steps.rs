@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::projection::Reason;
+use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::{Occurrence, Status};
@@ -138,11 +140,12 @@ impl WorkflowView {
     }
 }
 
-impl WorkflowService<'_> {
+impl<'a> WorkflowService<'a> {
     /// Returns a run of a workflow or chain.
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn whole_run(self, caller: &Caller, id: ExecutionId) -> Result<WholeRun, ServiceError> {
         let Some(workflow) = self.workflow_run(caller, id).await? else {
             return Ok(WholeRun { run: self.run_of_chain(caller, id).await?, workflow: None });
@@ -155,6 +158,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn workflow_run(
         self,
         caller: &Caller,
@@ -175,6 +179,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn cancel_whole_run(self, caller: &Caller, id: ExecutionId) -> Result<WholeRun, ServiceError> {
         self.await_history(caller.consistency).await?;
         let row = self.row_of_run(caller, id)?;
@@ -206,6 +211,7 @@ impl WorkflowService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`].
+    #[boxed('a)]
     pub async fn plan_of(self, run: &ExecutionRow) -> Result<Option<Arc<Plan>>, ServiceError> {
         let open =
             self.deps.machine.read(|replica| replica.workflow_run(run.id).map(|run| run.plan().clone()));
@@ -295,7 +301,7 @@ impl WorkflowService<'_> {
         };
         let all = (0..).zip(plan.iter().flat_map(|plan| &plan.steps));
         let mut steps: BTreeMap<u16, WorkflowStep> =
-            all.map(|(position, step)| (position, unreached(position, step.name.clone()))).collect();
+            all.map(|(position, step)| (position, unreached(position, step.name.clone()))).collect_tree();
         for ((position, item), row) in self.counted_rows(run)? {
             let name = || row.step_name().unwrap_or_default().into();
             let step = steps.entry(position).or_insert_with(|| unreached(position, name()));

@@ -22,16 +22,17 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::{
     ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock,
 };
+use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault};
+use frames::{FramePosition, SegmentWriter};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::archive::{Archive, ArchiveLocation, read_part};
 use crate::encryption::{DATA_KEY, keys_in_text};
-use frames::{FramePosition, SegmentWriter};
 
 /// The folder in the data directory and in the archive.
 const FOLDER: &str = "artifacts";
@@ -189,6 +190,7 @@ impl DiskArtifacts {
     ///
     /// # Errors
     /// Any disk or archive error. The artifacts stay readable, and the call can be repeated.
+    #[boxed]
     pub async fn move_to_archive(&self) -> io::Result<()> {
         if self.0.options.archive.is_none() {
             return Ok(());

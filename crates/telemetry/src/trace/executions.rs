@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::machine::Machine;
 use escapement_actors::projection::lent;
+use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::event::{AttemptEnded, Event};
 use escapement_domain::execution::state::{Execution, Holder, Occurrence, Stage};
@@ -20,6 +21,7 @@ use super::{AttributeValue, Span, SpanId, Spans, TraceId, TraceSpanKind};
 use crate::Metrics;
 
 /// Emits execution spans until the state is dropped, if tracing is enabled.
+#[boxed]
 pub async fn trace_executions(machine: Arc<Machine>, spans: Spans, metrics: Metrics) {
     if !spans.is_enabled() {
         return;

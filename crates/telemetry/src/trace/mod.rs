@@ -14,17 +14,17 @@ mod requests;
 use std::borrow::Cow;
 use std::time::Duration;
 
+pub use calls::TracedExecutor;
+pub use commands::TracedLeader;
+use escapement_boxed::boxed;
 use escapement_domain::timestamp::Timestamp;
+pub use executions::trace_executions;
+pub use ids::{SpanId, TraceId, traceparent};
+pub use requests::RequestSpan;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::metrics::{Metrics, SpanOutcome};
-
-pub use calls::TracedExecutor;
-pub use commands::TracedLeader;
-pub use executions::trace_executions;
-pub use ids::{SpanId, TraceId, traceparent};
-pub use requests::RequestSpan;
 
 /// Capacity of the export queue.
 const QUEUE_CAPACITY: usize = 16_384;
@@ -172,6 +172,7 @@ impl Tracing {
     }
 
     /// Flushes the queued spans, with a short timeout.
+    #[boxed]
     pub async fn finish(self) {
         #[cfg(feature = "otlp")]
         if let Some(exporter) = self.exporter {

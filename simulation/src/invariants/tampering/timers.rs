@@ -28,6 +28,7 @@ pub(super) const ALTERATIONS: [Alteration; 4] = [
 ];
 
 #[test]
+#[ignore = "long"]
 fn the_invariants_of_rates_and_expiry_detect_their_alterations() {
     let (good, _) = world::run(1, Profile::Timers, Some(60_000), Planted::NOTHING, false).expect("a runtime");
     assert_eq!(judge(&good).violations.first().map(ToString::to_string), None);

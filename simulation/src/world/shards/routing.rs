@@ -120,7 +120,7 @@ struct Journey {
 }
 
 impl Journey {
-    /// Serves or forwards the operation, by the rules of `crates/http/src/shards/routing.rs`.
+    /// Serves or forwards the operation, by the rules of `crates/api/src/shards/routing.rs`.
     async fn visit(mut self, service: Service) -> ControlFlow<OperationOutcome, Self> {
         let (shards, tenant) = (service.shard_service(), self.operation.tenant);
         loop {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
 use escapement_formats::json::shown;
 use serde_json::{Map, Value, json};
@@ -53,7 +54,7 @@ impl<'a> Variables<'a> {
 
     /// The `env` of a container action.
     pub(super) fn for_container(&self) -> Map<String, Value> {
-        self.values.iter().map(|(&name, value)| (name.to_owned(), json!(value))).collect()
+        self.values.iter().map(|(&name, value)| (name.to_owned(), json!(value))).collect_tree()
     }
 
     /// The values for `--env`, and the environment of the Docker client.

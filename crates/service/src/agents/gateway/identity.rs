@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
 use escapement_domain::agent::{
     AgentId, AgentRejection, AgentReport, AgentRequest, FORMAT, Labels, node_host,
 };
@@ -94,11 +95,12 @@ impl AuthenticatedAgent {
     }
 }
 
-impl AgentService<'_> {
+impl<'a> AgentService<'a> {
     /// Registers an agent without slots, and returns its tenant. Repeating it with the same key changes nothing.
     ///
     /// # Errors
     /// [`AgentRejection::NoSuchToken`] if the token is not valid, or another [`ServiceError`].
+    #[boxed('a)]
     pub async fn join(self, request: &JoinRequest, correlation_id: Arc<str>) -> Result<String, ServiceError> {
         let no_such_token = || ServiceError::Rejected(Rejection::Agent(AgentRejection::NoSuchToken, Since));
         let token = JoinTokenText::parse(&request.token).ok_or_else(no_such_token)?;
@@ -131,6 +133,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`AgentRejection::NoSuchAgent`] only if an up-to-date state does not know the key, because an agent then stops.
+    #[boxed('a)]
     pub async fn authenticate(self, key: &AgentKey) -> Result<AuthenticatedAgent, ServiceError> {
         let find = |replica: &Replica| {
             let id = (replica.tenant_number(&key.tenant)?, key.name.as_str().into());
@@ -155,6 +158,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchExecution`] unless the agent holds the execution.
+    #[boxed('a)]
     pub async fn inputs(
         self,
         agent: &AuthenticatedAgent,
@@ -177,6 +181,7 @@ impl AgentService<'_> {
     /// # Errors
     /// [`ServiceError::Unprepared`] while the cluster writes a format without agents, or another [`ServiceError`].
     /// All but [`ServiceError::Invalid`] may pass.
+    #[boxed('a)]
     pub async fn put_node(self, labels: Arc<Labels>, report: AgentReport) -> Result<(), ServiceError> {
         let node = self.gateway.dependencies()?.node;
         check_report(&report)?;
@@ -186,6 +191,7 @@ impl AgentService<'_> {
     }
 
     /// Removes the host of a node that is no longer a member, if it is one. A failure is logged.
+    #[boxed('a)]
     pub async fn remove_host_of(self, node: NodeId) {
         if self.is_host(node)
             && let Err(error) = self.commit_request(AgentRequest::RemoveNode { node }).await

@@ -8,6 +8,7 @@ use escapement_domain::agent::protocol::{
 };
 use escapement_domain::agent::{AgentId, AgentRequest};
 use escapement_domain::codec;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
 use escapement_domain::replica::Replica;
@@ -39,7 +40,7 @@ impl<'a> LoanExchange<'a> {
         sent_at: Timestamp,
         now: Timestamp,
     ) -> Self {
-        let reports = reports.into_iter().map(|report| (report.task, report)).collect();
+        let reports = reports.into_iter().map(|report| (report.task, report)).collect_tree();
         Self {
             agent,
             reports,

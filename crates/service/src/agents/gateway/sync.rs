@@ -6,12 +6,14 @@ use std::pin::pin;
 use std::time::Duration;
 
 use escapement_actors::ports::ArtifactKey;
+use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
     Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position, SyncRequest,
     SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
 use escapement_domain::codec;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::state::Occurrence;
@@ -46,12 +48,13 @@ struct ReportedAttempt {
     bounds: ResultBounds,
 }
 
-impl AgentService<'_> {
+impl<'a> AgentService<'a> {
     /// Serves one request of an agent that the caller has authenticated.
     ///
     /// # Errors
     /// An error for which [`is_unknown_agent`](super::is_unknown_agent) holds is final. After any other, the agent
     /// should try again, on another node if it can.
+    #[boxed('a)]
     pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
         let find = |replica: &Replica| {
             let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
@@ -65,6 +68,7 @@ impl AgentService<'_> {
     ///
     /// # Errors
     /// As [`AgentService::sync`].
+    #[boxed('a)]
     pub async fn sync_as(
         self,
         agent: &AuthenticatedAgent,
@@ -84,7 +88,7 @@ impl AgentService<'_> {
         let mut loans = LoanExchange::new(&agent.id, loans, sent_at, self.now());
         let mut requests = self.deps.machine.read(|replica| loans.requests(replica, self.now()));
         requests.extend(is_changed.then(|| AgentRequest::Report { agent: agent.id.clone(), report }));
-        let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect();
+        let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect_tree();
         let updates = self.store_all(&agent.id, attempts).await?;
         let part = BatchPart { heartbeat: Some(agent.id.clone()), requests, updates, is_idle: wait.0 > 0 };
         let reply = self.gateway.batcher.submit(part).await?;

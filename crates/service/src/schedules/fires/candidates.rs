@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use escapement_audit::fires::Range;
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::schedule_index::Search;
@@ -16,9 +17,10 @@ const INDEX_INTERVAL: Duration = Duration::from_secs(2);
 /// Chunks processed before yielding.
 const CHUNKS_PER_TURN: usize = 256;
 
-impl ScheduleService<'_> {
+impl<'a> ScheduleService<'a> {
     /// Indexes new definitions for as long as it is polled. Otherwise the next proof of schedule indexes
     /// them.
+    #[boxed('a)]
     pub async fn keep_schedules_indexed(self) {
         let machine = &self.deps.machine;
         let mut indexed = 0;

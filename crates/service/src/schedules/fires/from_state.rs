@@ -13,6 +13,7 @@ use escapement_actors::projection::affects_range;
 use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range, ReconciliationError};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
@@ -281,7 +282,7 @@ impl PartialLedger {
 /// The open loans of a tenant's agents, by task.
 fn open_loans(replica: &Replica, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
     let agents = replica.agents().of(tenant).map(|(name, _)| (tenant, name.clone()));
-    agents.flat_map(|agent| replica.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect()
+    agents.flat_map(|agent| replica.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect_tree()
 }
 
 /// Whether the state is equivalent to the task's creation event: it was never changed and has no occurrence
@@ -311,13 +312,13 @@ pub(crate) fn calendars_unchanged_since(
 
 #[cfg(test)]
 mod tests {
+    use escapement_audit::fires::FireStatus;
     use escapement_domain::timestamp::Span;
+    use escapement_security::Role;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::testing::{NOW, TestNode, caller};
-    use escapement_audit::fires::FireStatus;
-    use escapement_security::Role;
 
     async fn create(node: &TestNode, trigger: &Value) -> TaskId {
         let ada = caller("ada", "acme", &[Role::Admin]);

@@ -1,0 +1,190 @@
+//! The cluster as an agent reaches it: over HTTP, through one of several nodes.
+//!
+//! The agent stays with a node until a request fails or times out, because that node has its uploads.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use escapement_actors::agent::{Cluster, SyncError};
+use escapement_actors::ports::{Clock as _, Entropy as _};
+use escapement_client::connection::is_loopback;
+use escapement_client::failure::{Failure, with_causes};
+use escapement_domain::agent::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
+use escapement_domain::codec;
+use escapement_node::clock::{SystemClock, SystemEntropy};
+use escapement_security::agent_credentials::AgentKey;
+use escapement_security::certificates;
+use escapement_telemetry::keepalive::with_keepalive;
+use futures::future::BoxFuture;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A request that is abandoned this long after its `wait` counts as failed. The agent's loop allows a second or more.
+const OVERDUE: Duration = Duration::from_millis(900);
+/// Bytes of an error response that are read.
+const PROBLEM_BYTES_MAX: usize = 64 * 1024;
+
+/// The nodes that an agent was given.
+pub(crate) struct Nodes {
+    client: Client,
+    addresses: Vec<Url>,
+    current: AtomicUsize,
+}
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    /// Try again; the next request goes to another node.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A node refused the request. Do not repeat it.
+    #[error("{reason}")]
+    Refused { status: StatusCode, reason: String },
+}
+
+#[derive(Deserialize)]
+struct Problem {
+    title: String,
+    #[serde(default)]
+    detail: String,
+}
+
+impl Nodes {
+    /// `addresses` must not be empty.
+    pub(crate) fn new(addresses: Vec<Url>, ca_file: Option<&Path>) -> Result<Self, Failure> {
+        // This fails only if a provider is already installed, which then stays.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let builder = with_keepalive(Client::builder())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none())
+            .retry(reqwest::retry::never());
+        let builder = if addresses.iter().all(is_loopback) { builder.no_proxy() } else { builder };
+        let builder = match ca_file {
+            Some(path) => {
+                let found = certificates(path).map_err(|error| Failure::caused_by(&error))?;
+                let found: Result<Vec<_>, _> =
+                    found.iter().map(|certificate| reqwest::Certificate::from_der(certificate)).collect();
+                builder.tls_certs_merge(found.map_err(|error| Failure::caused_by(&error))?)
+            }
+            None if addresses.iter().all(|address| address.scheme() == "http") => builder.tls_certs_only([]),
+            None => builder,
+        };
+        for address in addresses.iter().filter(|address| address.scheme() == "http" && !is_loopback(address))
+        {
+            tracing::warn!(%address, "the agent's key and the secrets of its jobs are sent unencrypted; use https");
+        }
+        let client = builder.build().map_err(|error| Failure::caused_by(&error))?;
+        // Many agents have the same list, and should not all load its first node.
+        let current = AtomicUsize::new(usize::from(SystemEntropy.bits() as u16));
+        Ok(Self { client, addresses, current })
+    }
+
+    /// Moves on to the next node, unless another request has done so since `turn`.
+    fn fail_over(&self, turn: usize) {
+        let _ =
+            self.current.compare_exchange(turn, turn.wrapping_add(1), Ordering::Relaxed, Ordering::Relaxed);
+    }
+
+    /// Sends a request for a path below `/api/agent` to the current node, and returns a successful response.
+    pub(crate) async fn send(
+        &self,
+        path: &[&str],
+        build: impl FnOnce(&Client, Url) -> RequestBuilder,
+    ) -> Result<Response, RequestError> {
+        let turn = self.current.load(Ordering::Relaxed);
+        let address = &self.addresses[turn % self.addresses.len()];
+        let mut url = address.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().extend(["api", "agent"]).extend(path);
+        }
+        let error = match build(&self.client, url).send().await {
+            Ok(response) if response.status().is_success() => return Ok(response),
+            Ok(response) => {
+                let status = response.status();
+                let body = body_of(response, PROBLEM_BYTES_MAX).await.unwrap_or_default();
+                // A proxy's error is no problem document, and says nothing about the agent's key.
+                match serde_json::from_slice(&body) {
+                    Ok(Problem { title, detail }) => {
+                        let reason = if detail.is_empty() { title } else { format!("{title}: {detail}") };
+                        if status.is_client_error() && !matches!(status.as_u16(), 408 | 429) {
+                            return Err(RequestError::Refused { status, reason });
+                        }
+                        reason
+                    }
+                    Err(_) => format!("status {status}"),
+                }
+            }
+            Err(error) => with_causes(&error.without_url()),
+        };
+        self.fail_over(turn);
+        Err(RequestError::Unavailable(format!("{address}: {error}")))
+    }
+}
+
+pub(crate) async fn body_of(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(bytes) = response.chunk().await.map_err(|error| with_causes(&error))? {
+        if body.len() + bytes.len() > bytes_max {
+            return Err(format!("the response is longer than {bytes_max} bytes"));
+        }
+        body.extend_from_slice(&bytes);
+    }
+    Ok(body)
+}
+
+/// The [`Cluster`] of an agent that has joined.
+#[derive(Clone)]
+pub(crate) struct HttpCluster {
+    pub(crate) nodes: Arc<Nodes>,
+    pub(crate) key: Arc<AgentKey>,
+}
+
+/// Fails over when it is dropped after `at`. The agent's loop drops a request that has timed out, but also one that
+/// it replaces because it has news.
+struct FailOverGuard<'a> {
+    nodes: &'a Nodes,
+    turn: usize,
+    at: Option<Duration>,
+}
+
+impl Drop for FailOverGuard<'_> {
+    fn drop(&mut self) {
+        if self.at.is_some_and(|at| SystemClock.monotonic() >= at) {
+            self.nodes.fail_over(self.turn);
+        }
+    }
+}
+
+impl HttpCluster {
+    async fn exchange(&self, request: SyncRequest) -> Result<SyncResponse, SyncError> {
+        let build = |client: &Client, url: Url| {
+            let builder = client.post(url).bearer_auth(self.key.expose());
+            builder.header(CONTENT_TYPE, "application/octet-stream").body(codec::encode(&request))
+        };
+        let response = self.nodes.send(&["sync"], build).await.map_err(|error| match error {
+            RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason } => SyncError::Rejected(reason),
+            other => SyncError::Unavailable(other.to_string()),
+        })?;
+        let body = body_of(response, MESSAGE_BYTES_MAX).await.map_err(SyncError::Unavailable)?;
+        codec::decode::<_, MESSAGE_BYTES_MAX>("a node's response", &body)
+            .map_err(|error| SyncError::Unavailable(error.to_string()))
+    }
+}
+
+impl Cluster for HttpCluster {
+    fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let at = Some(SystemClock.monotonic() + Duration::from(request.wait) + OVERDUE);
+            let turn = this.nodes.current.load(Ordering::Relaxed);
+            let mut guard = FailOverGuard { nodes: &this.nodes, turn, at };
+            let response = this.exchange(request).await;
+            guard.at = response.is_err().then_some(Duration::ZERO);
+            response
+        })
+    }
+}

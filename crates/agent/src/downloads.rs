@@ -1,0 +1,82 @@
+//! Downloads the artifacts that an attempt takes as inputs.
+//!
+//! A request is repeated while no node responds. The attempt's timeout ends that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use escapement_client::failure::with_causes;
+use escapement_domain::identifier::ExecutionId;
+use escapement_executor::InputArtifact;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use reqwest::Response;
+use serde::Deserialize;
+
+use super::cluster::{HttpCluster, RequestError, body_of};
+use super::inputs::InputSource;
+
+/// Bytes of the list of an attempt's inputs.
+const LIST_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How long a node may take to begin its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Deserialize)]
+struct Inputs {
+    items: Vec<Input>,
+}
+
+#[derive(Deserialize)]
+struct Input {
+    path: String,
+    executable: bool,
+    optional: bool,
+}
+
+impl HttpCluster {
+    pub(crate) fn input_source(&self) -> InputSource {
+        let this = self.clone();
+        Arc::new(move |(execution, _)| Box::pin(this.clone().inputs(execution)))
+    }
+
+    async fn get(&self, path: &[&str]) -> Result<Response, String> {
+        loop {
+            let request = self.nodes.send(path, |client, url| client.get(url).bearer_auth(self.key.expose()));
+            let error = match tokio::time::timeout(RESPONSE_TIMEOUT, request).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(RequestError::Refused { reason, .. })) => return Err(reason),
+                Ok(Err(RequestError::Unavailable(error))) => error,
+                Err(_) => format!("no response within {RESPONSE_TIMEOUT:?}"),
+            };
+            tracing::warn!(error, "cannot download the artifacts of earlier steps; will retry");
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn inputs(self, execution: ExecutionId) -> Result<Vec<InputArtifact>, String> {
+        let list = async {
+            let body = body_of(self.get(&["inputs", &execution.to_string()]).await?, LIST_BYTES_MAX).await?;
+            serde_json::from_slice::<Inputs>(&body).map_err(|error| error.to_string())
+        };
+        let list =
+            list.await.map_err(|error| format!("cannot list the artifacts of earlier steps: {error}"))?;
+        let artifact = |(number, Input { path, executable, optional }): (usize, Input)| InputArtifact {
+            path,
+            executable,
+            is_optional: optional,
+            content: self.clone().content(execution, number),
+        };
+        Ok(list.items.into_iter().enumerate().map(artifact).collect())
+    }
+
+    /// The node aborts the response unless the content matches the digest in the log.
+    fn content(self, execution: ExecutionId, number: usize) -> BoxStream<'static, Result<Bytes, String>> {
+        let download = async move {
+            let response = self.get(&["inputs", &execution.to_string(), &number.to_string()]).await?;
+            Ok::<_, String>(response.bytes_stream().map_err(|error| with_causes(&error)))
+        };
+        futures::stream::once(download).try_flatten().boxed()
+    }
+}

@@ -1,0 +1,250 @@
+//! The files of a host's attempts, which the agent shares with their supervisors.
+//!
+//! Each attempt has a private directory in `attempts`, and one in `work` that its program's user can enter. Agents
+//! of later releases read these files, so fields can only be added.
+//!
+//! Invariant: a supervisor gets its order only after its entry is durable, so a directory without an entry belongs
+//! to an attempt that never started or was forgotten. Does not contain: orders, which have secrets.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::{AttemptId, MESSAGE_BYTES_MAX};
+use escapement_domain::codec;
+use escapement_security::write_secret;
+use serde::{Deserialize, Serialize};
+
+use super::process_identity::ProcessIdentity;
+
+/// The mode of a directory that only its owner may use.
+pub(crate) const PRIVATE: u32 = 0o700;
+/// The mode of a directory that the users of programs pass through.
+pub const TRAVERSABLE: u32 = 0o711;
+/// The longest path of a socket; see unix(7).
+const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// The journal of a host.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    attempts: PathBuf,
+    work: PathBuf,
+}
+
+/// The directories of one attempt.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AttemptFiles {
+    directory: PathBuf,
+    pub(crate) work: PathBuf,
+}
+
+/// The record that an attempt was started. Its directory's name has the execution and the fencing token.
+#[derive(Debug, Serialize, Deserialize)]
+struct Entry {
+    supervisor: Option<ProcessIdentity>,
+}
+
+/// Creates a directory unless it exists, and sets its mode whatever the umask is.
+pub fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(mode).create(path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl Journal {
+    pub(crate) fn open(root: &Path) -> io::Result<Self> {
+        let root = fs::canonicalize(root)?;
+        let journal = Self { attempts: root.join("attempts"), work: root.join("work") };
+        create_directory(&journal.attempts, PRIVATE)?;
+        create_directory(&journal.work, TRAVERSABLE)?;
+        File::open(root)?.sync_all()?;
+        Ok(journal)
+    }
+
+    pub(crate) fn files(&self, (execution, token): AttemptId) -> AttemptFiles {
+        let name = format!("{execution}.{token}");
+        AttemptFiles { directory: self.attempts.join(&name), work: self.work.join(name) }
+    }
+
+    /// Lists the attempts with their supervisors, and removes directories without an entry.
+    pub(crate) fn recover(&self) -> io::Result<Vec<(AttemptId, Option<ProcessIdentity>)>> {
+        let mut found = Vec::new();
+        for entry in fs::read_dir(&self.attempts)? {
+            let name = entry?.file_name();
+            let parts = name.to_str().and_then(|name| name.split_once('.'));
+            let id = parts.and_then(|(execution, token)| execution.parse().ok().zip(token.parse().ok()));
+            let Some(id) = id else {
+                tracing::warn!(?name, "ignoring an unknown file in the journal of attempts");
+                continue;
+            };
+            let files = self.files(id);
+            match fs::read(files.entry()) {
+                Ok(bytes) => {
+                    let entry = serde_json::from_slice::<Entry>(&bytes).inspect_err(|error| {
+                        tracing::error!(?name, %error, "the journal entry of an attempt is damaged");
+                    });
+                    found.push((id, entry.ok().and_then(|entry| entry.supervisor)));
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => files.remove(),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl AttemptFiles {
+    fn entry(&self) -> PathBuf {
+        self.directory.join("entry")
+    }
+
+    pub(crate) fn output(&self) -> PathBuf {
+        self.directory.join("output")
+    }
+
+    pub(crate) fn artifacts(&self) -> PathBuf {
+        self.directory.join("artifacts")
+    }
+
+    /// The directory where the agent puts the artifacts of earlier steps.
+    pub(crate) fn inputs(&self) -> PathBuf {
+        self.directory.join("inputs")
+    }
+
+    /// The supervisor's standard error.
+    pub(crate) fn errors(&self) -> PathBuf {
+        self.directory.join("errors")
+    }
+
+    /// Creates the attempt's directory, empty.
+    pub(crate) fn create(&self) -> io::Result<()> {
+        ignore_missing(fs::remove_dir_all(&self.directory))?;
+        create_directory(&self.directory, PRIVATE)
+    }
+
+    /// Records durably that the attempt starts.
+    pub(crate) fn commit(&self, supervisor: Option<ProcessIdentity>) -> io::Result<()> {
+        write_secret(&self.entry(), &serde_json::to_vec(&Entry { supervisor })?)?;
+        self.directory.parent().map_or(Ok(()), |attempts| File::open(attempts)?.sync_all())
+    }
+
+    /// Removes the entry first, so that a crash cannot leave one without its end.
+    pub(crate) fn remove(&self) {
+        let removed = ignore_missing(fs::remove_file(self.entry()))
+            .and_then(|()| escapement_executor::remove_tree(&self.work))
+            .and_then(|()| ignore_missing(fs::remove_dir_all(&self.directory)));
+        if let Err(error) = removed {
+            let directory = self.directory.display();
+            tracing::warn!(%directory, %error, "cannot remove the files of an attempt; will retry at the next start");
+        }
+    }
+
+    /// Sets the deadline on `CLOCK_BOOTTIME`. It is not synced, because it means nothing after a reboot.
+    pub(crate) fn write_deadline(&self, deadline: Duration) -> io::Result<()> {
+        let temporary = self.directory.join("deadline.new");
+        fs::write(&temporary, deadline.as_millis().to_string())?;
+        fs::rename(temporary, self.directory.join("deadline"))
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        fs::read_to_string(self.directory.join("deadline")).ok()?.parse().ok().map(Duration::from_millis)
+    }
+
+    pub(crate) fn write_end(&self, end: &AgentEnd) -> io::Result<()> {
+        write_secret(&self.directory.join("end"), &codec::encode(end))
+    }
+
+    pub(crate) fn end(&self) -> io::Result<Option<AgentEnd>> {
+        match fs::read(self.directory.join("end")) {
+            Ok(bytes) => codec::decode::<_, MESSAGE_BYTES_MAX>("the end of an attempt", &bytes)
+                .map(Some)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Creates the socket on which the supervisor accepts the agent.
+    pub(crate) fn listen(&self) -> io::Result<UnixListener> {
+        self.with_socket(UnixListener::bind)
+    }
+
+    pub(crate) fn connect(&self) -> io::Result<UnixStream> {
+        self.with_socket(UnixStream::connect)
+    }
+
+    fn with_socket<T>(&self, open: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
+        let path = self.directory.join("socket");
+        if path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX {
+            return open(path);
+        }
+        let directory = File::open(&self.directory)?;
+        open(format!("/proc/self/fd/{}/socket", directory.as_raw_fd()).into())
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn attempt(token: u64) -> AttemptId {
+        ("01890a5d-ac96-774b-bcce-b302099a8057".parse().unwrap(), token)
+    }
+
+    #[test]
+    fn only_committed_attempts_are_recovered() {
+        let root = tempfile::tempdir().unwrap();
+        let journal = Journal::open(root.path()).unwrap();
+        let supervisor = ProcessIdentity { boot_id: "boot".into(), pid: 7, start_time: 9 };
+        let (started, abandoned) = (journal.files(attempt(1)), journal.files(attempt(2)));
+        started.create().unwrap();
+        started.commit(Some(supervisor.clone())).unwrap();
+        abandoned.create().unwrap();
+        assert_eq!(journal.recover().unwrap(), [(attempt(1), Some(supervisor))]);
+        assert!(!abandoned.directory.exists());
+        assert_eq!(fs::metadata(&started.directory).unwrap().permissions().mode() & 0o777, PRIVATE);
+        started.remove();
+        assert_eq!(journal.recover().unwrap(), []);
+    }
+
+    #[test]
+    fn a_damaged_entry_still_prevents_a_second_start() {
+        let root = tempfile::tempdir().unwrap();
+        let journal = Journal::open(root.path()).unwrap();
+        let files = journal.files(attempt(1));
+        files.create().unwrap();
+        fs::write(files.entry(), "{").unwrap();
+        assert_eq!(journal.recover().unwrap(), [(attempt(1), None)]);
+    }
+
+    #[test]
+    fn the_deadline_and_the_end_are_read_back() {
+        let root = tempfile::tempdir().unwrap();
+        let files = Journal::open(root.path()).unwrap().files(attempt(1));
+        files.create().unwrap();
+        assert_eq!((files.deadline(), files.end().unwrap()), (None, None));
+        files.write_deadline(Duration::from_secs(5)).unwrap();
+        files.write_end(&AgentEnd::Lost).unwrap();
+        assert_eq!(files.deadline(), Some(Duration::from_secs(5)));
+        assert_eq!(files.end().unwrap(), Some(AgentEnd::Lost));
+    }
+
+    #[test]
+    fn the_socket_works_below_a_long_path() {
+        let root = tempfile::tempdir().unwrap();
+        let long = root.path().join("d".repeat(200));
+        create_directory(&long, PRIVATE).unwrap();
+        let files = Journal::open(&long).unwrap().files(attempt(1));
+        files.create().unwrap();
+        let _listener = files.listen().unwrap();
+        files.connect().unwrap();
+    }
+}

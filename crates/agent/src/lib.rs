@@ -1,0 +1,41 @@
+//! The process around an agent: its options, its key, its connection to the cluster, and the supervisors of its
+//! attempts. A node that is a host uses the same supervisors, and every node uses `allocator` and `service_manager`.
+//!
+//! Does not contain: when an attempt starts, is extended or is killed, which [`escapement_actors::agent`] decides.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
+
+#[doc(hidden)]
+pub mod allocator;
+mod cluster;
+mod downloads;
+mod inputs;
+mod joining;
+mod journal;
+mod ledger;
+mod options;
+mod process_identity;
+mod run;
+#[doc(hidden)]
+pub mod service_manager;
+mod settings;
+mod spool;
+mod supervisor;
+mod supervisors;
+
+#[doc(hidden)]
+pub use inputs::InputSource;
+#[doc(hidden)]
+pub use journal::{TRAVERSABLE, create_directory};
+#[doc(hidden)]
+pub use ledger::DiskLedger;
+#[doc(hidden)]
+pub use options::RunOptions;
+#[doc(hidden)]
+pub use run::run;
+#[doc(hidden)]
+pub use settings::HostSettings;
+#[doc(hidden)]
+pub use supervisor::{SUPERVISE_ATTEMPT, supervise_attempt};
+#[doc(hidden)]
+pub use supervisors::DiskSupervisors;

@@ -1,0 +1,176 @@
+//! `escapement agent run`: assembles an agent, and runs it on one thread until it is signalled to stop.
+
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors as _};
+use escapement_client::connection::ConnectionOptions;
+use escapement_client::failure::Failure;
+use escapement_domain::identifier::NodeId;
+use escapement_executor::{
+    Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
+    take_all_descriptors,
+};
+use escapement_node::clock::{SystemClock, SystemEntropy};
+use escapement_telemetry::{LogFormat, start_logging};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::cluster::{HttpCluster, Nodes};
+use super::joining::{KEY_FILE, join, load_key};
+use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
+use super::ledger::DiskLedger;
+use super::options::{AgentConfig, RunOptions};
+use super::settings::HostSettings;
+use super::supervisors::DiskSupervisors;
+use crate::{allocator, service_manager};
+
+/// How long a rejected agent waits for its killed attempts.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Runs an agent.
+///
+/// # Errors
+/// [`Failure`] if it cannot start, or the cluster rejects it.
+pub fn run(options: RunOptions, connection: &ConnectionOptions) -> Result<(), Failure> {
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let config = options.resolve(connection, &variables.collect::<Vec<_>>())?;
+    allocator::configure();
+    start_logging(LogFormat::Human, "info").map_err(|error| Failure::caused_by(&error))?;
+    let _lock = lock(&config.data, !config.users.is_empty())?;
+    take_all_descriptors();
+    let runtime = escapement_client::runtime()?;
+    let outcome = runtime.block_on(serve(config));
+    // A name lookup may still hang.
+    runtime.shutdown_background();
+    outcome
+}
+
+/// Creates the data directory, and locks it for as long as the file is open. Supervisors do not inherit the lock.
+fn lock(data: &Path, has_users: bool) -> Result<File, Failure> {
+    let failure = |error| Failure::file("use the data directory", data, &error);
+    std::fs::create_dir_all(data).map_err(failure)?;
+    keep_files_private();
+    let file = File::create(data.join("LOCK")).map_err(failure)?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            let message = format!("the data directory {} is in use by another process", data.display());
+            return Err(Failure::stopped(message).advise("stop it, or give this agent another directory"));
+        }
+        Err(TryLockError::Error(error)) => return Err(failure(error)),
+    }
+    create_directory(data, if has_users { TRAVERSABLE } else { PRIVATE }).map_err(failure)?;
+    Ok(file)
+}
+
+/// Finds now what would make every attempt fail, such as a user that does not exist.
+fn check_settings(data: &Path, settings: &HostSettings) -> Result<(), Failure> {
+    let (clock, work) = (Arc::new(SystemClock), data.join("check"));
+    let programs = ProcessExecutor::new(
+        settings.programs.clone(),
+        work.clone(),
+        LauncherCommand::default(),
+        clock.clone(),
+    );
+    // It is reused if it stays.
+    let _ = std::fs::remove_dir(work);
+    programs.map_err(|error| Failure::caused_by(&error))?;
+    let containers = &settings.programs.containers;
+    if let Some(engine) =
+        containers.engine.as_ref().filter(|engine| engine.is_absolute() && !engine.is_file())
+    {
+        return Err(Failure::stopped(format!("the container engine {} does not exist", engine.display())));
+    }
+    if settings.route.ca_file.is_some() {
+        let callbacks = Callbacks::new(NodeId(0), "", clock.clone(), Arc::new(SystemEntropy));
+        HttpExecutor::new(EgressRule::default(), &settings.route, callbacks, clock)
+            .map_err(|error| Failure::caused_by(&error))?;
+    }
+    Ok(())
+}
+
+/// Fires on SIGTERM or SIGINT.
+fn stop_signal() -> Result<CancellationToken, Failure> {
+    let install = |kind| {
+        signal(kind).map_err(|error| Failure::stopped(format!("cannot install signal handlers: {error}")))
+    };
+    let (mut terminate, mut interrupt) =
+        (install(SignalKind::terminate())?, install(SignalKind::interrupt())?);
+    let stop = CancellationToken::new();
+    let fire = stop.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        service_manager::notify_stopping(Duration::ZERO);
+        tracing::info!("stopping; running jobs continue, and the next start reattaches to them");
+        fire.cancel();
+    });
+    Ok(stop)
+}
+
+async fn serve(config: AgentConfig) -> Result<(), Failure> {
+    let stop = stop_signal()?;
+    let (key, token) = load_key(&config)?;
+    let AgentConfig { addresses, ca_file, data, users, mut settings, .. } = config;
+    let nodes = Arc::new(Nodes::new(addresses, ca_file.as_deref())?);
+    if !users.is_empty() {
+        settings.programs.users.by_tenant.insert(key.tenant.clone(), users);
+    }
+    check_settings(&data, &settings)?;
+    settings.programs.containers.sweep();
+    // Before the join, so that a cluster that is down does not fail the unit.
+    service_manager::notify_ready();
+    if let Some(token) = token {
+        let Some(joined) = stop.run_until_cancelled(join(&nodes, &data, &key, &token)).await else {
+            return Ok(());
+        };
+        joined?;
+    }
+    let cluster = HttpCluster { nodes, key: Arc::new(key) };
+    let (_, report) = watch::channel(settings.report());
+    let supervisors = DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
+        .map_err(|error| Failure::file("open the journal in", &data, &error))?;
+    let ledger =
+        DiskLedger::open(&data).map_err(|error| Failure::file("open the ledger in", &data, &error))?;
+    let ledger = Arc::new(ledger);
+    let name = cluster.key.name.clone();
+    println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
+    let dependencies = AgentDependencies {
+        cluster: Arc::new(cluster),
+        supervisors: Arc::new(supervisors.clone()),
+        ledger: ledger.clone(),
+        clock: Arc::new(SystemClock),
+        entropy: Arc::new(SystemEntropy),
+        report,
+    };
+    let Err(reason) = escapement_actors::agent::run(dependencies, stop).await else { return Ok(()) };
+    kill_attempts(&supervisors).await;
+    // The cluster has written its loans off, so a later start must not run them.
+    for (task, _) in ledger.load() {
+        ledger.remove(task).map_err(|error| Failure::file("remove the loans in", &data, &error))?;
+    }
+    Err(Failure::stopped(format!(
+        "the cluster rejects the agent `{name}`, which may have been revoked: {reason}"
+    ))
+    .advise(format!("to join again, delete {} and pass a new join token", data.join(KEY_FILE).display())))
+}
+
+/// The cluster accepts no result from a rejected agent, and may start its attempts elsewhere.
+async fn kill_attempts(supervisors: &DiskSupervisors) {
+    supervisors.attempts().iter().for_each(|attempt| supervisors.kill(attempt.id));
+    let ended = async {
+        while supervisors.attempts().iter().any(|attempt| attempt.end.is_none()) {
+            supervisors.changed().await;
+        }
+    };
+    if tokio::time::timeout(KILL_TIMEOUT, ended).await.is_err() {
+        tracing::warn!("some jobs have not ended yet, although they were killed");
+    }
+}

@@ -1,0 +1,47 @@
+//! What a host lets its attempts do, and what it reports about itself.
+
+use escapement_domain::agent::AgentReport;
+use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::command::{Programs, WorkerCapabilities};
+use escapement_executor::{ProcessPolicy, ProcessRules, Route};
+use serde::{Deserialize, Serialize};
+
+/// The rules of a host. A supervisor keeps those that it was started with. A proxy's URL may contain a password.
+#[derive(Clone, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct HostSettings {
+    pub slots: u32,
+    pub http: bool,
+    pub programs: ProcessRules,
+    /// The ranges that calls may reach in addition to public addresses.
+    pub egress: Vec<String>,
+    pub route: Route,
+}
+
+impl HostSettings {
+    /// What a host with these rules reports.
+    pub fn report(&self) -> AgentReport {
+        let programs = match &self.programs.policy {
+            ProcessPolicy::Any => Programs::Any,
+            ProcessPolicy::Listed(listed) => {
+                Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
+            }
+        };
+        let images = self.programs.containers.images.iter().map(|image| image.as_str().into()).collect();
+        let offers = WorkerCapabilities { http: self.http, builtin: false, programs, images };
+        let host_name = host_name().unwrap_or_default();
+        let facts = [
+            ("version", env!("CARGO_PKG_VERSION")),
+            ("os", std::env::consts::OS),
+            ("arch", std::env::consts::ARCH),
+            ("hostname", &host_name),
+        ];
+        let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
+        let facts = facts.map(|(name, value)| (name.into(), value.into())).collect_tree();
+        AgentReport { slots: self.slots, offers, facts }
+    }
+}
+
+pub(crate) fn host_name() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
+}

@@ -1,0 +1,268 @@
+//! An attempt's output and artifacts on disk, from when its supervisor writes them until the cluster has them.
+//!
+//! Output is a sequence of frames: a length, a CRC-32C and an encoded chunk. The executors bound its size.
+//! Invariant: a reader sees only whole frames, in order, so a chunk's number never changes.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use escapement_actors::ports::{ArtifactWriter, OutputChunk, OutputSink, OutputStream};
+use escapement_domain::agent::protocol::{Chunk, Stream, UPLOAD_BYTES_MAX};
+use escapement_domain::codec;
+use escapement_domain::timestamp::Timestamp;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+const HEADER_BYTES: usize = 8;
+/// The largest encoded chunk. The executors split lines far below it.
+const FRAME_BYTES_MAX: usize = UPLOAD_BYTES_MAX;
+/// Bytes that a chunk takes in a request in addition to its text.
+const CHUNK_OVERHEAD_BYTES: usize = 16;
+
+/// Appends an attempt's output.
+pub(crate) struct SpoolWriter {
+    tail: Mutex<Tail>,
+    /// Notified after each chunk.
+    pub(crate) written: Notify,
+}
+
+struct Tail {
+    file: File,
+    /// The end of the last whole frame. The next one overwrites what a failed write has left.
+    offset: u64,
+    /// The chunks that could not be written since the last one that could, and the reason.
+    dropped: Option<(u64, io::Error)>,
+}
+
+impl Tail {
+    fn append(&mut self, chunk: &Chunk) -> io::Result<()> {
+        let body = codec::encode(chunk);
+        let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= FRAME_BYTES_MAX);
+        let length = length.ok_or_else(|| io::Error::other("a line is too long"))?;
+        let frame = [&length.to_le_bytes()[..], &crc32c::crc32c(&body).to_le_bytes(), &body].concat();
+        self.file.write_all_at(&frame, self.offset)?;
+        self.offset += frame.len() as u64;
+        Ok(())
+    }
+
+    fn note_dropped(&mut self, at: Timestamp) -> io::Result<()> {
+        let Some((count, error)) = &self.dropped else { return Ok(()) };
+        let text = format!("{count} lines of output could not be stored on the host: {error}");
+        self.append(&Chunk { at, stream: Stream::System, text })?;
+        self.dropped = None;
+        Ok(())
+    }
+}
+
+impl SpoolWriter {
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        let tail = Tail { file: File::create(path)?, offset: 0, dropped: None };
+        Ok(Self { tail: Mutex::new(tail), written: Notify::new() })
+    }
+
+    /// Makes the output durable.
+    pub(crate) fn finish(&self, at: Timestamp) -> io::Result<()> {
+        let mut tail = self.tail.lock();
+        tail.note_dropped(at)?;
+        tail.file.sync_data()
+    }
+}
+
+impl OutputSink for SpoolWriter {
+    fn write(&self, OutputChunk { at, stream, text }: OutputChunk) {
+        let stream = match stream {
+            OutputStream::Stdout => Stream::Stdout,
+            OutputStream::Stderr => Stream::Stderr,
+            OutputStream::System => Stream::System,
+        };
+        let mut tail = self.tail.lock();
+        if let Err(error) = tail.note_dropped(at).and_then(|()| tail.append(&Chunk { at, stream, text })) {
+            tail.dropped.get_or_insert((0, error)).0 += 1;
+        }
+        self.written.notify_one();
+    }
+}
+
+/// A place between two frames.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursor {
+    chunks: u64,
+    offset: u64,
+}
+
+/// Reads an attempt's output while it grows.
+#[derive(Debug)]
+pub(crate) struct SpoolReader {
+    path: PathBuf,
+    end: Cursor,
+    /// Where the last read began. The next one starts there or later, unless the agent has changed nodes.
+    last_read: Cursor,
+}
+
+/// Returns `None` at the end of the file, and at a frame that is incomplete or was torn by a power failure.
+fn next_frame(file: &mut BufReader<File>, cursor: &mut Cursor) -> io::Result<Option<Vec<u8>>> {
+    let mut read = |bytes: &mut [u8]| match file.read_exact(bytes) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
+        result => result.map(|()| true),
+    };
+    let (mut length, mut checksum) = ([0; 4], [0; 4]);
+    if !(read(&mut length)? && read(&mut checksum)?) {
+        return Ok(None);
+    }
+    let length = u32::from_le_bytes(length) as usize;
+    if !(1..=FRAME_BYTES_MAX).contains(&length) {
+        return Ok(None);
+    }
+    let mut body = vec![0; length];
+    if !read(&mut body)? || crc32c::crc32c(&body) != u32::from_le_bytes(checksum) {
+        return Ok(None);
+    }
+    cursor.chunks += 1;
+    cursor.offset += (HEADER_BYTES + length) as u64;
+    Ok(Some(body))
+}
+
+impl SpoolReader {
+    pub(crate) fn new(path: PathBuf) -> Self {
+        Self { path, end: Cursor::default(), last_read: Cursor::default() }
+    }
+
+    /// The number of chunks at the last [`Self::refresh`].
+    pub(crate) fn chunks(&self) -> u64 {
+        self.end.chunks
+    }
+
+    fn open_at(&self, cursor: Cursor) -> io::Result<BufReader<File>> {
+        let mut file = File::open(&self.path)?;
+        file.seek(SeekFrom::Start(cursor.offset))?;
+        Ok(BufReader::new(file))
+    }
+
+    /// Counts the chunks that were appended.
+    pub(crate) fn refresh(&mut self) -> io::Result<()> {
+        let mut file = match self.open_at(self.end) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            file => file?,
+        };
+        while next_frame(&mut file, &mut self.end)?.is_some() {}
+        Ok(())
+    }
+
+    /// Reads chunks until they fill `room`, which is reduced by their size.
+    pub(crate) fn read(&mut self, from: u64, room: &mut usize) -> io::Result<Vec<Chunk>> {
+        let mut chunks = Vec::new();
+        if from >= self.end.chunks {
+            return Ok(chunks);
+        }
+        let mut cursor = if self.last_read.chunks <= from { self.last_read } else { Cursor::default() };
+        let mut file = self.open_at(cursor)?;
+        while cursor.chunks < self.end.chunks && (*room > 0 || chunks.is_empty()) {
+            if cursor.chunks == from {
+                self.last_read = cursor;
+            }
+            let body = next_frame(&mut file, &mut cursor)?;
+            let body = body.ok_or_else(|| io::Error::other("the spooled output is damaged"))?;
+            if cursor.chunks > from {
+                let chunk = codec::decode::<Chunk, FRAME_BYTES_MAX>("a chunk of output", &body);
+                let chunk = chunk.map_err(|error| io::Error::other(error.to_string()))?;
+                *room = room.saturating_sub(chunk.text.len() + CHUNK_OVERHEAD_BYTES);
+                chunks.push(chunk);
+            }
+        }
+        Ok(chunks)
+    }
+}
+
+/// Appends an attempt's artifacts. The file counts only as far as the attempt's end lists them.
+pub(crate) struct ArtifactSpool(pub(crate) File);
+
+impl ArtifactWriter for ArtifactSpool {
+    fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(std::future::ready(self.0.write_all(&bytes)))
+    }
+
+    fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(async move { tokio::fs::File::from_std(self.0).sync_data().await })
+    }
+}
+
+/// Reads up to `room` of the first `total` bytes of an attempt's artifacts.
+pub(crate) fn read_artifacts(path: &Path, from: u64, total: u64, room: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(total.saturating_sub(from)).unwrap_or(usize::MAX).min(room)];
+    if !bytes.is_empty() {
+        File::open(path)?.read_exact_at(&mut bytes, from)?;
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spool(directory: &Path, lines: &[&str]) -> (SpoolWriter, SpoolReader) {
+        let path = directory.join("output");
+        let writer = SpoolWriter::create(&path).unwrap();
+        lines.iter().for_each(|line| write(&writer, line));
+        let mut reader = SpoolReader::new(path);
+        reader.refresh().unwrap();
+        (writer, reader)
+    }
+
+    fn write(writer: &SpoolWriter, text: &str) {
+        writer.write(OutputChunk { at: Timestamp(1), stream: OutputStream::Stdout, text: text.into() });
+    }
+
+    fn texts(reader: &mut SpoolReader, from: u64, mut room: usize) -> Vec<String> {
+        reader.read(from, &mut room).unwrap().into_iter().map(|chunk| chunk.text).collect()
+    }
+
+    #[test]
+    fn output_is_read_from_any_position_in_any_order() {
+        let directory = tempfile::tempdir().unwrap();
+        let (writer, mut reader) = spool(directory.path(), &["a", "", "c"]);
+        assert_eq!(texts(&mut reader, 2, 1_000), ["c"]);
+        assert_eq!(texts(&mut reader, 0, 1_000), ["a", "", "c"]);
+        assert_eq!(texts(&mut reader, 1, 1), [""], "at least one chunk");
+        assert!(texts(&mut reader, 9, 1_000).is_empty());
+        write(&writer, "d");
+        reader.refresh().unwrap();
+        assert_eq!(texts(&mut reader, 3, 1_000), ["d"]);
+    }
+
+    #[test]
+    fn a_torn_tail_is_not_output() {
+        let directory = tempfile::tempdir().unwrap();
+        let (_, whole) = spool(directory.path(), &["first", "second"]);
+        let bytes = std::fs::read(&whole.path).unwrap();
+        let cut = &bytes[..bytes.len() - 1];
+        for (content, chunks) in
+            [(cut.to_vec(), 1), ([cut, b"?"].concat(), 1), ([&bytes[..], &[0; 64]].concat(), 2)]
+        {
+            std::fs::write(&whole.path, content).unwrap();
+            let mut reader = SpoolReader::new(whole.path.clone());
+            reader.refresh().unwrap();
+            assert_eq!(reader.chunks(), chunks);
+        }
+    }
+
+    #[test]
+    fn output_that_cannot_be_stored_is_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let (_, mut reader) = spool(directory.path(), &[&"x".repeat(FRAME_BYTES_MAX), "next"]);
+        let texts = texts(&mut reader, 0, 1_000);
+        assert!(texts[0].contains("could not be stored") && texts[1] == "next", "{texts:?}");
+    }
+
+    #[test]
+    fn artifacts_are_read_only_as_far_as_they_are_listed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("artifacts");
+        assert_eq!(read_artifacts(&path, 0, 0, 10).unwrap(), b"");
+        std::fs::write(&path, "abcdef").unwrap();
+        assert_eq!(read_artifacts(&path, 1, 4, 10).unwrap(), b"bcd");
+        assert_eq!(read_artifacts(&path, 1, 4, 2).unwrap(), b"bc");
+    }
+}

@@ -1,0 +1,353 @@
+//! The agent's side of its supervisors: it starts them, reattaches to them, and reads what they have spooled.
+//!
+//! One task follows each supervisor through its socket, so nothing is polled while attempts run or none does.
+//! Invariant: an attempt has an end only after its supervisor has exited. Journal writes block the calling thread.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::agent::{LocalAttempt, Supervisors};
+use escapement_actors::ports::{AttemptFailure, Clock as _};
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
+use escapement_executor::ProcessDefaults;
+use escapement_node::clock::SystemClock;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse};
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::inputs::{InputSource, stage};
+use super::journal::{AttemptFiles, Journal};
+use super::process_identity::{ProcessIdentity, boot_id};
+use super::settings::HostSettings;
+use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
+use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
+
+/// The first and the longest delay between checks whether a process has exited.
+const EXIT_POLL_MIN: Duration = Duration::from_millis(2);
+const EXIT_POLL_MAX: Duration = Duration::from_millis(500);
+/// How long the processes of a killed attempt may take to disappear.
+const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// The shortest time between two scans of a spool.
+const SCAN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The [`Supervisors`] of a real host.
+#[derive(Clone)]
+pub struct DiskSupervisors(Arc<Inner>);
+
+struct Inner {
+    journal: Journal,
+    boot_id: String,
+    settings: watch::Receiver<HostSettings>,
+    inputs: InputSource,
+    attempts: Mutex<BTreeMap<AttemptId, Followed>>,
+    changed: Notify,
+}
+
+struct Followed {
+    output: SpoolReader,
+    end: Option<AgentEnd>,
+    messages: mpsc::UnboundedSender<u8>,
+}
+
+impl Followed {
+    fn spooled(&self) -> Position {
+        let artifact_bytes = match &self.end {
+            Some(AgentEnd::Finished(result)) => result.artifacts.iter().map(|artifact| artifact.bytes).sum(),
+            Some(AgentEnd::Lost) | None => 0,
+        };
+        Position { chunks: self.output.chunks(), artifact_bytes }
+    }
+}
+
+impl DiskSupervisors {
+    /// Opens the journal below `root`, which the caller has locked, and reattaches to its attempts. It must be
+    /// called on a runtime.
+    pub fn open(
+        root: &Path,
+        settings: watch::Receiver<HostSettings>,
+        inputs: InputSource,
+    ) -> io::Result<Self> {
+        let journal = Journal::open(root)?;
+        let found = journal.recover()?;
+        let (attempts, changed) = (Mutex::default(), Notify::new());
+        let this =
+            Self(Arc::new(Inner { journal, boot_id: boot_id()?, settings, inputs, attempts, changed }));
+        for (id, supervisor) in found {
+            tracing::info!(execution = %id.0, token = id.1, "reattaching to an attempt");
+            this.follow(id, supervisor, None);
+        }
+        Ok(this)
+    }
+
+    fn follow(&self, id: AttemptId, supervisor: Option<ProcessIdentity>, child: Option<Child>) {
+        let (messages, mut outbox) = mpsc::unbounded_channel();
+        let files = self.0.journal.files(id);
+        let followed = Followed { output: SpoolReader::new(files.output()), end: None, messages };
+        self.0.attempts.lock().insert(id, followed);
+        let inner = self.0.clone();
+        tokio::spawn(async move {
+            let mut delay = EXIT_POLL_MIN;
+            while supervisor.as_ref().is_some_and(|process| process.is_running(&inner.boot_id)) {
+                // The connection closes just before the supervisor exits.
+                if let Err(error) = inner.exchange(id, &files, &mut outbox).await {
+                    tracing::debug!(execution = %id.0, %error, "the connection to a supervisor ended");
+                }
+                tokio::time::sleep(delay).await;
+                delay = (delay * 2).min(EXIT_POLL_MAX);
+            }
+            let status = child.and_then(|mut child| child.wait().ok());
+            let end = files.end().unwrap_or_else(|error| {
+                tracing::error!(execution = %id.0, %error, "cannot read the end of an attempt");
+                None
+            });
+            let end = end.unwrap_or_else(|| {
+                let errors = std::fs::read_to_string(files.errors()).unwrap_or_default();
+                tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, or its supervisor died");
+                AgentEnd::Lost
+            });
+            if let (AgentEnd::Lost, Some(supervisor)) = (&end, &supervisor) {
+                inner.await_survivors(id, supervisor).await;
+                // A container outlives a supervisor that was killed together with its guardian.
+                let containers = inner.settings.borrow().programs.containers.clone();
+                containers.sweep_and_wait().await;
+            }
+            tracing::info!(execution = %id.0, token = id.1, is_lost = end == AgentEnd::Lost, "attempt ended");
+            inner.refresh(id, Some(end));
+        });
+    }
+
+    fn send(&self, id: AttemptId, message: u8) {
+        if let Some(followed) = self.0.attempts.lock().get(&id) {
+            // The receiver is gone only if the attempt has ended.
+            let _ = followed.messages.send(message);
+        }
+    }
+
+    /// Journals an attempt whose supervisor cannot be started, with its failure.
+    fn fail(&self, id: AttemptId, files: &AttemptFiles, error: &io::Error) -> io::Result<()> {
+        let failure = AttemptFailure::new(format!("cannot start the attempt's supervisor: {error}"));
+        files.write_end(&refused(id, &SpoolWriter::create(&files.output())?, failure))?;
+        files.commit(None)?;
+        self.follow(id, None, None);
+        Ok(())
+    }
+}
+
+impl Inner {
+    /// Passes messages to and from a supervisor until the connection ends.
+    async fn exchange(
+        &self,
+        id: AttemptId,
+        files: &AttemptFiles,
+        outbox: &mut mpsc::UnboundedReceiver<u8>,
+    ) -> io::Result<()> {
+        let stream = files.connect()?;
+        stream.set_nonblocking(true)?;
+        let mut stream = UnixStream::from_std(stream)?;
+        let mut staging = Fuse::<BoxFuture<'static, io::Result<()>>>::terminated();
+        let mut received = [0; 512];
+        self.refresh(id, None);
+        loop {
+            tokio::select! {
+                Some(message) = outbox.recv() => stream.write_u8(message).await?,
+                staged = &mut staging => {
+                    if let Err(error) = staged {
+                        tracing::error!(execution = %id.0, %error, "cannot store the artifacts of earlier steps");
+                    }
+                    stream.write_u8(INPUTS).await?;
+                }
+                count = stream.read(&mut received) => {
+                    let messages = &received[..count?];
+                    if messages.is_empty() {
+                        return Ok(());
+                    }
+                    if messages.contains(&INPUTS) {
+                        staging = stage(self.inputs.clone(), id, files.inputs()).boxed().fuse();
+                    }
+                    self.refresh(id, None);
+                    tokio::time::sleep(SCAN_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Waits for the guardian of a killed attempt, so that the next attempt cannot overlap with it.
+    async fn await_survivors(&self, id: AttemptId, supervisor: &ProcessIdentity) {
+        let gone = async {
+            let mut delay = EXIT_POLL_MIN;
+            while supervisor.has_survivors(&self.boot_id) {
+                tokio::time::sleep(delay).await;
+                delay = (delay * 2).min(EXIT_POLL_MAX);
+            }
+        };
+        if tokio::time::timeout(SURVIVOR_TIMEOUT, gone).await.is_err() {
+            tracing::warn!(execution = %id.0, session = supervisor.pid, "processes of a lost attempt still run");
+        }
+    }
+
+    fn refresh(&self, id: AttemptId, end: Option<AgentEnd>) {
+        if let Some(followed) = self.attempts.lock().get_mut(&id) {
+            if let Err(error) = followed.output.refresh() {
+                tracing::error!(execution = %id.0, %error, "cannot read the output of an attempt");
+            }
+            followed.end = end;
+        }
+        self.changed.notify_one();
+    }
+}
+
+/// Starts a supervisor, which does nothing until it has read its order.
+fn spawn(files: &AttemptFiles) -> io::Result<Child> {
+    // A supervisor inherits none of a node's variables, which can hold keys, but it must find the same certificates
+    // and container engine.
+    let kept = ["PATH", "HOME", "LANG", "TZ", "XDG_RUNTIME_DIR", "SSL_CERT_FILE", "SSL_CERT_DIR"];
+    Command::new("/proc/self/exe")
+        .arg0("escapement")
+        .arg(SUPERVISE_ATTEMPT)
+        .env_clear()
+        .envs(kept.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))))
+        .stdin(Stdio::piped())
+        .stdout(OwnedFd::from(files.listen()?))
+        .stderr(File::create(files.errors())?)
+        .spawn()
+}
+
+impl Supervisors for DiskSupervisors {
+    fn now(&self) -> Duration {
+        SystemClock.monotonic()
+    }
+
+    fn attempts(&self) -> Vec<LocalAttempt> {
+        let attempts = self.0.attempts.lock();
+        let local = |(id, followed): (&AttemptId, &Followed)| LocalAttempt {
+            id: *id,
+            spooled: followed.spooled(),
+            end: followed.end.clone(),
+        };
+        attempts.iter().map(local).collect()
+    }
+
+    fn start(&self, id: AttemptId, order: EncodedOrder, deadline: Option<Duration>) -> io::Result<()> {
+        let files = self.0.journal.files(id);
+        let mut briefing = serde_json::to_vec(&Briefing {
+            id,
+            files: files.clone(),
+            deadline,
+            settings: self.0.settings.borrow().clone(),
+            defaults: ProcessDefaults::original(),
+            order_bytes: order.0.len(),
+        })?;
+        briefing.push(b'\n');
+        files.create()?;
+        deadline.map_or(Ok(()), |deadline| files.write_deadline(deadline))?;
+        let mut child = match spawn(&files) {
+            Ok(child) => child,
+            Err(error) => return self.fail(id, &files, &error),
+        };
+        let journaled = ProcessIdentity::of(child.id(), &self.0.boot_id)
+            .and_then(|supervisor| files.commit(Some(supervisor.clone())).map(|()| supervisor));
+        let supervisor = match journaled {
+            Ok(supervisor) => supervisor,
+            Err(error) => {
+                // It has no order, so it has started nothing.
+                let _ = child.kill().and_then(|()| child.wait());
+                files.remove();
+                return Err(error);
+            }
+        };
+        if let Some(mut pipe) = child.stdin.take()
+            && let Err(error) = pipe.write_all(&briefing).and_then(|()| pipe.write_all(&order.0))
+        {
+            tracing::error!(execution = %id.0, %error, "cannot pass an order to its supervisor");
+        }
+        tracing::info!(execution = %id.0, token = id.1, supervisor = supervisor.pid, "attempt started");
+        self.follow(id, Some(supervisor), Some(child));
+        Ok(())
+    }
+
+    fn extend(&self, id: AttemptId, deadline: Duration) {
+        if let Err(error) = self.0.journal.files(id).write_deadline(deadline) {
+            tracing::error!(execution = %id.0, %error, "cannot extend the deadline of an attempt; it may be killed");
+        }
+    }
+
+    fn cancel(&self, id: AttemptId) {
+        self.send(id, CANCEL);
+    }
+
+    fn kill(&self, id: AttemptId) {
+        self.send(id, KILL);
+    }
+
+    fn forget(&self, id: AttemptId) {
+        self.0.attempts.lock().remove(&id);
+        self.0.journal.files(id).remove();
+    }
+
+    fn read(&self, id: AttemptId, from: Position, bytes_max: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
+        let mut attempts = self.0.attempts.lock();
+        let followed = attempts.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+        let mut room = bytes_max;
+        let output = followed.output.read(from.chunks, &mut room)?;
+        let (path, total) = (self.0.journal.files(id).artifacts(), followed.spooled().artifact_bytes);
+        Ok((output, read_artifacts(&path, from.artifact_bytes, total, room)?))
+    }
+
+    fn changed(&self) -> BoxFuture<'static, ()> {
+        let inner = self.0.clone();
+        Box::pin(async move { inner.changed.notified().await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_actors::ports::{OutputChunk, OutputSink as _, OutputStream};
+    use escapement_domain::timestamp::Timestamp;
+
+    use super::*;
+    use crate::journal::tests::attempt;
+
+    async fn reopen(root: &Path) -> LocalAttempt {
+        let settings = HostSettings {
+            slots: 1,
+            http: false,
+            programs: Default::default(),
+            egress: Vec::new(),
+            route: Default::default(),
+        };
+        let inputs: InputSource = Arc::new(|_| Box::pin(std::future::ready(Ok(Vec::new()))));
+        let supervisors = DiskSupervisors::open(root, watch::channel(settings).1, inputs).unwrap();
+        while supervisors.attempts()[0].end.is_none() {
+            supervisors.changed().await;
+        }
+        supervisors.attempts().remove(0)
+    }
+
+    #[tokio::test]
+    async fn after_a_reboot_an_attempt_is_lost_unless_it_had_ended() {
+        let root = tempfile::tempdir().unwrap();
+        let files = Journal::open(root.path()).unwrap().files(attempt(1));
+        files.create().unwrap();
+        files.commit(Some(ProcessIdentity::of(std::process::id(), "an earlier boot").unwrap())).unwrap();
+        let spool = SpoolWriter::create(&files.output()).unwrap();
+        spool.write(OutputChunk { at: Timestamp(1), stream: OutputStream::Stdout, text: "line".into() });
+        let lost = reopen(root.path()).await;
+        assert_eq!((lost.end, lost.spooled.chunks), (Some(AgentEnd::Lost), 1));
+
+        let end = refused(attempt(1), &spool, AttemptFailure::new("no"));
+        files.write_end(&end).unwrap();
+        let ended = reopen(root.path()).await;
+        assert_eq!((ended.end, ended.spooled.chunks), (Some(end), 2));
+    }
+}

@@ -1,0 +1,118 @@
+//! Handlers that list, drain, label and revoke agents.
+
+use actix_web::HttpResponse;
+use escapement_responses::List;
+use escapement_responses::agents::Agent;
+use escapement_service::agents::input::{WantedAgentLabels, agent_labels};
+
+use crate::cursor::Listing;
+use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
+use crate::problem::Problem;
+use crate::request::{Call, Content};
+
+type HandlerResult = Result<HttpResponse, Problem>;
+
+/// Lists agents, and the nodes that are hosts, by name.
+#[utoipa::path(
+    get, path = "/api/agents", operation_id = "list_agents", tag = "agents",
+    params(Paging, ReadConsistency),
+    responses((status = 200, description = "A page of results", body = List<Agent>))
+)]
+pub(crate) async fn list(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let page = Listing::new("agents", caller.tenant()).page(&mut parameters);
+    parameters.finish()?;
+    let agents = call.service.agent_service().agents(&caller).await?;
+    Ok(HttpResponse::Ok().json(page.of(agents, |agent| agent.name.to_string()).map(Agent::from)))
+}
+
+/// Returns an agent, or a node that is a host.
+#[utoipa::path(
+    get, path = "/api/agents/{name}", operation_id = "get_agent", tag = "agents",
+    params(("name" = String, Path, description = "The agent's name"), ReadConsistency),
+    responses(
+        (status = 200, description = "The agent", body = Agent),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn get(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let view = call.service.agent_service().agent(&caller, call.segment("name")).await?;
+    Ok(HttpResponse::Ok().json(Agent::from(view)))
+}
+
+/// Drains an agent: it finishes its current attempts and takes no new ones.
+#[utoipa::path(
+    post, path = "/api/agents/{name}/drain", operation_id = "drain_agent", tag = "agents",
+    params(("name" = String, Path, description = "The agent's name"), IdempotencyKey),
+    responses(
+        (status = 200, description = "The agent", body = Agent),
+        (status = 404, description = "Not found"),
+        (status = 422, description = "The host is a node"),
+    )
+)]
+pub(crate) async fn drain(call: Call, body: Content) -> HandlerResult {
+    set_drained(&call, &body, true).await
+}
+
+/// Lets a drained agent take attempts again.
+#[utoipa::path(
+    post, path = "/api/agents/{name}/undrain", operation_id = "undrain_agent", tag = "agents",
+    params(("name" = String, Path, description = "The agent's name"), IdempotencyKey),
+    responses(
+        (status = 200, description = "The agent", body = Agent),
+        (status = 404, description = "Not found"),
+        (status = 422, description = "The host is a node"),
+    )
+)]
+pub(crate) async fn undrain(call: Call, body: Content) -> HandlerResult {
+    set_drained(&call, &body, false).await
+}
+
+async fn set_drained(call: &Call, body: &Content, drained: bool) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(body)?;
+    let caller = call.writer(None)?;
+    let view = call.service.agent_service().drain_agent(&caller, call.segment("name"), drained).await?;
+    Ok(HttpResponse::Ok().json(Agent::from(view)))
+}
+
+/// Replaces an agent's labels. They decide which tasks, and so which secrets, it receives.
+#[utoipa::path(
+    put, path = "/api/agents/{name}/labels", operation_id = "label_agent", tag = "agents",
+    params(("name" = String, Path, description = "The agent's name"), IdempotencyKey),
+    request_body = WantedAgentLabels,
+    responses(
+        (status = 200, description = "The agent", body = Agent),
+        (status = 404, description = "Not found"),
+        (status = 422, description = "Validation failed, or the host is a node"),
+    )
+)]
+pub(crate) async fn label(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let labels = agent_labels(node).map_err(Problem::invalid)?;
+    let caller = call.writer(Some(node))?;
+    let view = call.service.agent_service().label_agent(&caller, call.segment("name"), labels).await?;
+    Ok(HttpResponse::Ok().json(Agent::from(view)))
+}
+
+/// Revokes an agent's key. Its name is free again once it holds no attempt.
+#[utoipa::path(
+    delete, path = "/api/agents/{name}", operation_id = "revoke_agent", tag = "agents",
+    params(("name" = String, Path, description = "The agent's name"), IdempotencyKey),
+    responses(
+        (status = 204, description = "Revoked"),
+        (status = 404, description = "Not found"),
+        (status = 422, description = "The host is a node"),
+    )
+)]
+pub(crate) async fn revoke(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    call.service.agent_service().revoke_agent(&call.writer(None)?, call.segment("name")).await?;
+    Ok(HttpResponse::NoContent().finish())
+}

@@ -1,0 +1,266 @@
+//! Handlers for executions.
+
+pub mod artifacts;
+pub(crate) mod dead_letters;
+pub(crate) mod follow;
+
+use actix_web::http::header::LOCATION;
+use actix_web::{HttpRequest, HttpResponse, web};
+use escapement_domain::execution::state::Status as DomainStatus;
+use escapement_domain::identifier::ExecutionId;
+use escapement_responses::List;
+use escapement_responses::audit::event::ServerSentEvent;
+use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
+use escapement_service::executions::service::{LogQuery, OpenExecutionState};
+use escapement_service::limits::gate_input::{ExecutionChange, priority};
+use escapement_service::read_models::{ExecutionQuery, ExecutionRow, OutputCursor};
+use escapement_service::{Caller, Consistency};
+
+use crate::cursor::Listing;
+use crate::middleware::entry::Shared;
+use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey, Paging, ReadConsistency};
+use crate::problem::Problem;
+use crate::request::{Call, Content, Parameters};
+
+type HandlerResult = Result<HttpResponse, Problem>;
+
+/// Length of an encoded position in a log.
+const LOG_POSITION_BYTES: usize = 12;
+
+/// Lists executions, newest first.
+#[utoipa::path(
+    get, path = "/api/executions", operation_id = "list_executions", tag = "executions",
+    params(
+        ("task_id" = Option<String>, Query, description = "Filter by task"),
+        ("run_id" = Option<String>, Query, description = "Filter by run"),
+        ("status" = Option<Status>, Query, description = "Filter by status"),
+        ("from" = Option<String>, Query, description = "Earliest scheduled time (inclusive)"),
+        ("to" = Option<String>, Query, description = "Latest scheduled time (exclusive)"),
+        Paging,
+        ReadConsistency,
+    ),
+    responses((status = 200, description = "A page of results", body = List<Execution>))
+)]
+pub(crate) async fn list(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let statuses = DomainStatus::ALL.map(|status| (status.name(), status));
+    let status = parameters.choice("status", &statuses);
+    let run = parameters.id("run_id");
+    let (query, listing) = filter("executions", run, status, &mut parameters, &caller);
+    parameters.finish()?;
+    let page = call.service.execution_service().executions(&caller, &query).await?;
+    Ok(HttpResponse::Ok().json(List {
+        items: page.items.iter().map(|row| execution_response(&call, &caller, row)).collect::<Vec<_>>(),
+        next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
+    }))
+}
+
+/// Reads the filters of an execution list, and returns the query and the list's cursor codec.
+pub(crate) fn filter(
+    list: &'static str,
+    run: Option<ExecutionId>,
+    status: Option<DomainStatus>,
+    parameters: &mut Parameters,
+    caller: &Caller,
+) -> (ExecutionQuery, Listing) {
+    let mut query = ExecutionQuery {
+        task: parameters.id("task_id"),
+        run,
+        status,
+        from: parameters.instant("from"),
+        to: parameters.instant("to"),
+        before: None,
+        limit: parameters.limit(),
+    };
+    let filters =
+        format!("{:?} {:?} {:?} {:?} {:?}", query.task, query.run, query.status, query.from, query.to);
+    let listing = Listing::new(list, caller.tenant()).filtered(&filters);
+    query.before = parameters.cursor(|text| listing.position(text).map(u128::from_be_bytes).map(ExecutionId));
+    (query, listing)
+}
+
+/// Returns an execution.
+#[utoipa::path(
+    get, path = "/api/executions/{id}", operation_id = "get_execution", tag = "executions",
+    params(ExecutionInPath, ReadConsistency),
+    responses(
+        (status = 200, description = "The execution", body = Execution),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn get(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let row = call.service.execution_service().execution(&caller, call.execution()?).await?;
+    Ok(HttpResponse::Ok().json(execution_response(&call, &caller, &row)))
+}
+
+/// Changes the priority of a queued execution.
+#[utoipa::path(
+    patch, path = "/api/executions/{id}", operation_id = "change_execution", tag = "executions",
+    params(ExecutionInPath, IdempotencyKey),
+    request_body = ExecutionChange,
+    responses(
+        (status = 200, description = "The execution", body = Execution),
+        (status = 409, description = "The execution is not queued"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let priority = priority(node).map_err(Problem::invalid)?;
+    let row = call.service.limit_service().set_priority(&caller, call.execution()?, priority).await?;
+    Ok(HttpResponse::Ok().json(execution_response(&call, &caller, &row)))
+}
+
+/// Converts an execution, adding what it is currently waiting for.
+pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
+    let (task_name, open) = live_details(call, caller, row);
+    Execution::of(row, caller.tenant(), task_name, open)
+}
+
+/// The task's name and the execution's queue state, from the replicated state.
+pub(crate) fn live_details(
+    call: &Call,
+    caller: &Caller,
+    row: &ExecutionRow,
+) -> (Option<String>, Option<OpenExecutionState>) {
+    (
+        call.service.workflow_service().task_name(caller.tenant(), row.task),
+        call.service.execution_service().standing(row.id),
+    )
+}
+
+/// Lists the output of an execution's attempts. With `follow`, the response is a stream of server-sent
+/// events: a `line` event per line, whose id can be sent as `Last-Event-ID` to resume, and an `end` event
+/// with the `status` when the execution ends.
+#[utoipa::path(
+    get, path = "/api/executions/{id}/logs", operation_id = "list_execution_logs", tag = "executions",
+    params(
+        ExecutionInPath,
+        ("attempt" = Option<u32>, Query, description = "Filter by attempt"),
+        Paging,
+        ("follow" = Option<bool>, Query, description = "Stream output as it is written, until the execution ends"),
+        ("Last-Event-ID" = Option<String>, Header, description = "With `follow`: resume after the event with this id"),
+    ),
+    responses((status = 200, description = "A page, or a stream of events", content((List<LogLine> = "application/json"), (ServerSentEvent = "text/event-stream"))))
+)]
+pub(crate) async fn logs(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let id = call.execution()?;
+    let attempt = parameters.number("attempt", 1..=u64::from(u32::MAX));
+    let attempt = attempt.and_then(|attempt| u32::try_from(attempt).ok());
+    let follow = parameters.flag("follow");
+    if follow && parameters.has("limit") {
+        parameters.refuse("limit", "`limit` cannot be used with `follow`");
+    }
+    let limit = parameters.limit();
+    let listing = Listing::new("logs", caller.tenant()).filtered(&format!("{id} {attempt:?}"));
+    let after = parameters.cursor(|text| listing.position(text).map(decode_log_position));
+    parameters.finish()?;
+    if follow {
+        let after = follow::last_seen(call.headers(), &listing)?.or(after);
+        let followed = call.service.execution_service().follow_execution(&caller, id, attempt, after).await?;
+        return Ok(follow::respond(followed, listing));
+    }
+    let page = call
+        .service
+        .execution_service()
+        .execution_logs(&caller, id, LogQuery { attempt, after, limit })
+        .await?;
+    Ok(HttpResponse::Ok().json(List {
+        items: page.items.into_iter().map(LogLine::from).collect::<Vec<_>>(),
+        next_cursor: page.next.map(|next| listing.cursor(&encode_log_position(next))),
+    }))
+}
+
+pub(crate) fn decode_log_position(bytes: [u8; LOG_POSITION_BYTES]) -> OutputCursor {
+    let part = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+    OutputCursor { attempt: part(0), pack: part(4), line: part(8) }
+}
+
+pub(crate) fn encode_log_position(place: OutputCursor) -> [u8; LOG_POSITION_BYTES] {
+    let mut bytes = [0; LOG_POSITION_BYTES];
+    for (into, part) in bytes.chunks_mut(4).zip([place.attempt, place.pack, place.line]) {
+        into.copy_from_slice(&part.to_be_bytes());
+    }
+    bytes
+}
+
+/// Cancels an execution.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/cancel", operation_id = "cancel_execution", tag = "executions",
+    params(ExecutionInPath, IdempotencyKey),
+    responses(
+        (status = 202, description = "Cancellation was requested", body = Execution),
+        (status = 409, description = "The execution has already ended"),
+    )
+)]
+pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    let caller = call.writer(None)?;
+    let row = call.service.execution_service().cancel_execution(&caller, call.execution()?).await?;
+    Ok(HttpResponse::Accepted().json(execution_response(&call, &caller, &row)))
+}
+
+/// Retries an execution that has ended.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/retry", operation_id = "retry_execution", tag = "executions",
+    params(ExecutionInPath, ("force" = Option<bool>, Query, description = "Runs a step that was skipped by its condition. The audit log records who forced it"), IdempotencyKey),
+    responses(
+        (status = 202, description = "The execution is queued again", body = Execution),
+        (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition"),
+    )
+)]
+pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
+    call.no_content(&body)?;
+    let caller = call.writer(None)?;
+    let row =
+        call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
+    let location = format!("/api/executions/{}", row.id);
+    Ok(HttpResponse::Accepted()
+        .insert_header((LOCATION, location))
+        .json(execution_response(&call, &caller, &row)))
+}
+
+/// Counts executions.
+#[utoipa::path(
+    get, path = "/api/executions/status", operation_id = "count_executions", tag = "executions",
+    responses((status = 200, description = "The counts", body = Counts))
+)]
+pub(crate) async fn status(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    Ok(HttpResponse::Ok()
+        .json(Counts::from(call.service.execution_service().execution_counts(&caller).await?)))
+}
+
+/// Lists workers and their attempts: every node, and the external workers that hold or wait for work.
+#[utoipa::path(
+    get, path = "/api/workers", operation_id = "list_workers", tag = "executions",
+    params(("consistency" = Option<String>, Query, description = "`linearizable`, or `local` to read this node's state, which only includes the idle workers waiting on this node")),
+    responses((status = 200, description = "The workers", body = List<Worker>))
+)]
+pub(crate) async fn workers(call: Call, request: HttpRequest, shared: web::Data<Shared>) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let nodes = call.service.worker_service().workers(&caller).await?;
+    let on_other_nodes = match caller.consistency {
+        Consistency::Linearizable => shared.forwarder.workers(&call.service, &request).await,
+        Consistency::Local => Vec::new(),
+    };
+    let external = call.service.worker_service().outside_workers(&caller, on_other_nodes).await?;
+    let workers = nodes.into_iter().map(Worker::from).chain(external.into_iter().map(Worker::from));
+    Ok(HttpResponse::Ok().json(List::whole(workers.collect::<Vec<_>>())))
+}

@@ -1,0 +1,74 @@
+//! Handlers for tenant quotas.
+
+use actix_web::HttpResponse;
+use escapement_domain::quota::Quota as Bounds;
+use escapement_responses::List;
+use escapement_responses::limits::quota::Quota;
+use escapement_service::limits::quota_input::{QuotaBounds, quota, quota_tenant};
+
+use crate::cursor::Listing;
+use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
+use crate::problem::Problem;
+use crate::request::{Call, Content};
+
+type HandlerResult = Result<HttpResponse, Problem>;
+
+/// Sets a tenant's quota, replacing the previous one.
+#[utoipa::path(
+    put, path = "/api/quotas/{name}", operation_id = "put_quota", tag = "limits",
+    params(("name" = String, Path, description = "The tenant's name, as in its tokens"), IdempotencyKey),
+    request_body = QuotaBounds,
+    responses(
+        (status = 200, description = "The quota and its usage", body = Quota),
+        (status = 403, description = "Requires the cluster-admin role"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let tenant = tenant_of(&call)?;
+    let input = quota(node).map_err(Problem::invalid)?;
+    Ok(HttpResponse::Ok()
+        .json(Quota::from(call.service.limit_service().put_quota(&caller, &tenant, input).await?)))
+}
+
+/// Lists quotas and their usage: all tenants for a cluster-admin, otherwise the caller's own.
+#[utoipa::path(
+    get, path = "/api/quotas", operation_id = "list_quotas", tag = "limits",
+    params(Paging, ReadConsistency),
+    responses((status = 200, description = "A page of results", body = List<Quota>))
+)]
+pub(crate) async fn list(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let page = Listing::new("quotas", caller.tenant()).page(&mut parameters);
+    parameters.finish()?;
+    let quotas = call.service.limit_service().quotas(&caller).await?;
+    Ok(HttpResponse::Ok().json(page.of(quotas, |view| view.tenant.to_string()).map(Quota::from)))
+}
+
+/// Deletes a tenant's quota.
+#[utoipa::path(
+    delete, path = "/api/quotas/{name}", operation_id = "delete_quota", tag = "limits",
+    params(("name" = String, Path, description = "The tenant's name, as in its tokens"), IdempotencyKey),
+    responses(
+        (status = 204, description = "The tenant has no quota"),
+        (status = 403, description = "Requires the cluster-admin role"),
+    )
+)]
+pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    let caller = call.writer(None)?;
+    let tenant = tenant_of(&call)?;
+    call.service.limit_service().put_quota(&caller, &tenant, Bounds::default()).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+fn tenant_of(call: &Call) -> Result<String, Problem> {
+    let tenant = call.text_segment("name");
+    quota_tenant(&tenant).map_err(|error| Problem::invalid(vec![error]))?;
+    Ok(tenant)
+}

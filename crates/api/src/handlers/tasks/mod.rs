@@ -1,0 +1,352 @@
+//! Handlers for tasks.
+
+pub(crate) mod apply;
+pub(crate) mod batch;
+pub(crate) mod bulk;
+pub(crate) mod by_name;
+
+use actix_web::HttpResponse;
+use actix_web::error::JsonPayloadError;
+use actix_web::http::header::{ContentType, ETAG, LOCATION};
+use escapement_audit::json::AuditEvent;
+use escapement_documents::tasks::{self, RunRequest, State, TaskDefinition};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Kind;
+use escapement_domain::task::state::PauseTerms;
+use escapement_domain::words::Words as _;
+use escapement_responses::List;
+use escapement_responses::audit::event::Event;
+use escapement_responses::executions::Execution;
+use escapement_responses::schedules::explanation::{Explanation, Fires};
+use escapement_responses::tasks::task::{Task, UpcomingFire};
+use escapement_service::schedules::occurrence_input::{Pause, pause_terms};
+use escapement_service::tasks::redaction::conceal_json;
+use escapement_service::{TaskFilter, TaskState, TaskView};
+
+use super::executions::execution_response;
+use crate::cursor::Listing;
+use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
+use crate::problem::Problem;
+use crate::request::{Call, Content};
+
+/// The default number of fires that `next` returns.
+const COUNT_DEFAULT: u64 = 5;
+/// The maximum number of fires that `next` returns.
+const COUNT_MAX: u64 = 1_000;
+/// The initial buffer size; most tasks fit into it as JSON.
+const TASK_BYTES: usize = 1_536;
+
+pub(crate) type HandlerResult = Result<HttpResponse, Problem>;
+
+pub(crate) fn task_response(mut response: actix_web::HttpResponseBuilder, task: TaskView) -> HttpResponse {
+    response.insert_header((ETAG, format!("\"{}\"", task.version))).content_type(ContentType::json());
+    let mut body = Vec::with_capacity(TASK_BYTES);
+    match serde_json::to_writer(&mut body, &Task::from(task)) {
+        Ok(()) => response.body(body),
+        Err(error) => HttpResponse::from_error(JsonPayloadError::Serialize(error)),
+    }
+}
+
+/// Creates a task.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks", operation_id = "create_task", tag = "tasks",
+    params(("Idempotency-Key" = Option<String>, Header, description = "Deduplicates retries of the request for one hour: a repeat gets the original response")),
+    request_body = TaskDefinition,
+    responses(
+        (status = 201, description = "Created", body = Task, headers(("Location" = String), ("ETag" = String))),
+        (status = 400, description = "The body is not valid JSON"),
+        (status = 422, description = "Validation failed"),
+        (status = 503, description = "No leader, or too busy"),
+        (status = 507, description = "The leader's disk is full; no new work is accepted until there is free space"),
+    )
+)]
+pub(crate) async fn create(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let task = call.service.task_service().create_written(&caller, node).await?;
+    let mut response = HttpResponse::Created();
+    response.insert_header((LOCATION, format!("/api/scheduled-tasks/{}", task.id)));
+    Ok(task_response(response, task))
+}
+
+/// Lists tasks in the order of their creation.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks", operation_id = "list_tasks", tag = "tasks",
+    params(
+        Paging,
+        ("state" = Option<State>, Query, description = "Filter by state"),
+        ("kind" = Option<tasks::Kind>, Query, description = "Filter by kind"),
+        ("label" = Option<String>, Query, description = "Filter by label: `team=qa`, or `team` for any value"),
+        ("name" = Option<String>, Query, description = "Filter by exact name"),
+        ("id" = Option<String>, Query, description = "Filter by a substring of the id"),
+        ("search" = Option<String>, Query, description = "Filter by a case-insensitive substring of the name"),
+        ("calendar" = Option<String>, Query, description = "Only tasks that reference this calendar"),
+        ReadConsistency,
+    ),
+    responses((status = 200, description = "A page of results", body = List<Task>))
+)]
+pub(crate) async fn list(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let limit = parameters.limit();
+    let filter = TaskFilter {
+        state: parameters.choice("state", TaskState::WORDS),
+        kind: parameters.choice("kind", Kind::WORDS),
+        label: parameters.label(),
+        name: parameters.text("name"),
+        id: parameters.text("id"),
+        search: parameters.text("search"),
+        calendar: parameters.text("calendar"),
+        ran_since: None,
+    };
+    let listing = Listing::new("tasks", caller.tenant()).filtered(&format!("{filter:?}"));
+    let after = parameters.cursor(|text| listing.position(text).map(u128::from_be_bytes).map(TaskId));
+    parameters.finish()?;
+    let page = call.service.task_service().tasks(&caller, &filter, after, limit).await?;
+    Ok(HttpResponse::Ok().json(List {
+        items: page.items.into_iter().map(Task::from).collect::<Vec<_>>(),
+        next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
+    }))
+}
+
+/// Lists the next fires across all tasks, in order.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/upcoming", operation_id = "list_upcoming_fires", tag = "tasks",
+    params(
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 1000 (default 100)"),
+        ReadConsistency,
+    ),
+    responses((status = 200, description = "The fires", body = List<UpcomingFire>))
+)]
+pub(crate) async fn upcoming(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let limit = parameters.limit();
+    parameters.finish()?;
+    let fires = call.service.schedule_service().upcoming(&caller, limit).await?;
+    Ok(HttpResponse::Ok().json(List::whole(fires.into_iter().map(UpcomingFire::from).collect::<Vec<_>>())))
+}
+
+/// Returns a task.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/{id}", operation_id = "get_task", tag = "tasks",
+    params(TaskInPath, ReadConsistency),
+    responses(
+        (status = 200, description = "The task", body = Task, headers(("ETag" = String))),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn get(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let task = call.service.task_service().task(&caller, call.task()?).await?;
+    Ok(task_response(HttpResponse::Ok(), task))
+}
+
+/// Replaces a task's definition. `state` pauses or resumes the task; if it is omitted, the state is
+/// unchanged.
+#[utoipa::path(
+    put, path = "/api/scheduled-tasks/{id}", operation_id = "update_task", tag = "tasks",
+    params(
+        TaskInPath,
+        ("If-Match" = Option<String>, Header, description = "The `ETag` of the version that is to be replaced"),
+        IdempotencyKey,
+    ),
+    request_body = TaskDefinition,
+    responses(
+        (status = 200, description = "The updated task", body = Task, headers(("ETag" = String))),
+        (status = 412, description = "The version does not match"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn update(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let id = call.task()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let checked = call.service.task_service().check_replacement(&caller, id, node).await?;
+    let expected = expected_version(&call, &caller, id).await?;
+    let task = call.service.task_service().update_task(&caller, id, expected, checked).await;
+    let task = task.map_err(|error| error.pointing_into(node))?;
+    Ok(task_response(HttpResponse::Ok(), task))
+}
+
+/// Deletes a task and cancels its unfinished executions.
+#[utoipa::path(
+    delete, path = "/api/scheduled-tasks/{id}", operation_id = "delete_task", tag = "tasks",
+    params(TaskInPath, ("If-Match" = Option<String>, Header, description = "The `ETag` of the version that is to be deleted")),
+    responses(
+        (status = 204, description = "Deleted"),
+        (status = 404, description = "Not found"),
+        (status = 412, description = "The version does not match"),
+    )
+)]
+pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    let id = call.task()?;
+    let caller = call.writer(None)?;
+    let expected = expected_version(&call, &caller, id).await?;
+    call.service.task_service().delete_task(&caller, id, expected).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// The version that `If-Match` requires. If it lists several, the one that the task has.
+pub(crate) async fn expected_version(
+    call: &Call,
+    caller: &escapement_service::Caller,
+    id: TaskId,
+) -> Result<Option<u32>, Problem> {
+    match call.if_match()?.as_deref() {
+        None => Ok(None),
+        Some([only]) => Ok(Some(*only)),
+        Some(several) => {
+            let current = call.service.task_service().task(caller, id).await?.version;
+            if several.contains(&current) {
+                Ok(Some(current))
+            } else {
+                Err(Problem::version_mismatch(current))
+            }
+        }
+    }
+}
+
+/// Runs a task manually. Its overlap policy applies.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/{id}/run", operation_id = "run_task", tag = "tasks",
+    params(TaskInPath, IdempotencyKey),
+    request_body(content = Option<RunRequest>, description = "Values for the task's parameters"),
+    responses(
+        (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
+        (status = 404, description = "Task not found"),
+        (status = 422, description = "A value is missing, unknown or invalid"),
+    )
+)]
+pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.content(&body)?;
+    // No body, `null` and `{}` are the same request to an idempotency key.
+    let caller = call.writer(node.filter(|node| node.field("parameters").is_some()))?;
+    let row = call.service.task_service().run_task_with(&caller, call.task()?, node).await?;
+    let location = format!("/api/executions/{}", row.id);
+    Ok(HttpResponse::Accepted()
+        .insert_header((LOCATION, location))
+        .json(execution_response(&call, &caller, &row)))
+}
+
+/// Pauses a task until it is resumed, or until the given time.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/{id}/pause", operation_id = "pause_task", tag = "tasks",
+    params(TaskInPath),
+    request_body(content = Option<Pause>, description = "The end time and the reason"),
+    responses(
+        (status = 200, description = "The task", body = Task),
+        (status = 409, description = "The task is finished"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn pause(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.content(&body)?;
+    let terms = node.map_or(Ok(PauseTerms::NONE), |node| pause_terms(node, call.service.now()));
+    let terms = terms.map_err(Problem::invalid)?;
+    let caller = call.writer(node)?;
+    Ok(task_response(
+        HttpResponse::Ok(),
+        call.service.task_service().pause_task(&caller, call.task()?, terms).await?,
+    ))
+}
+
+/// Resumes a paused task. Its misfire policy handles the missed occurrences.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/{id}/resume", operation_id = "resume_task", tag = "tasks",
+    params(TaskInPath),
+    responses(
+        (status = 200, description = "The task", body = Task),
+        (status = 409, description = "The task is finished"),
+    )
+)]
+pub(crate) async fn resume(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    let caller = call.writer(None)?;
+    Ok(task_response(
+        HttpResponse::Ok(),
+        call.service.task_service().resume_task(&caller, call.task()?).await?,
+    ))
+}
+
+/// Lists a task's next fire times.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/{id}/next", operation_id = "list_next_fires", tag = "tasks",
+    params(TaskInPath, ("count" = Option<u32>, Query, description = "1 to 1000 (default 5)")),
+    responses((status = 200, description = "The fire times; empty unless the task is active", body = Fires))
+)]
+pub(crate) async fn next(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let count = parameters.number("count", 1..=COUNT_MAX).unwrap_or(COUNT_DEFAULT);
+    parameters.finish()?;
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    let (clock, fires) = call.service.task_service().next_fires(&caller, call.task()?, count).await?;
+    Ok(HttpResponse::Ok().json(Fires::of(clock, fires)))
+}
+
+/// Explains a task: its schedule in English, its next fires, what it is waiting for, and what happened at a
+/// given time and why. A deleted task is explained from its events.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/{id}/explain", operation_id = "explain_task", tag = "tasks",
+    params(
+        TaskInPath,
+        ("at" = Option<String>, Query, description = "A past or future time to explain"),
+        ("count" = Option<u32>, Query, description = "The number of next fires, 1 to 1000 (default 5)"),
+        ReadConsistency,
+    ),
+    responses(
+        (status = 200, description = "The explanation", body = Explanation),
+        (status = 404, description = "The task never existed"),
+    )
+)]
+pub(crate) async fn explain(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let at = parameters.instant("at");
+    let count = parameters.number("count", 1..=COUNT_MAX).unwrap_or(COUNT_DEFAULT);
+    parameters.finish()?;
+    let id = call.task()?;
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    let explanation = call.service.schedule_service().explain(&caller, id, at, count).await?;
+    Ok(HttpResponse::Ok().json(Explanation::of(id, explanation)))
+}
+
+/// Lists a task's own events, oldest first.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/{id}/events", operation_id = "list_task_events", tag = "tasks",
+    params(("id" = String, Path, description = "The task's id; a deleted task keeps its events"), Paging),
+    responses((status = 200, description = "A page of results", body = List<Event>))
+)]
+pub(crate) async fn events(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let id = call.task()?;
+    let limit = parameters.limit();
+    let listing = Listing::new("task events", caller.tenant()).filtered(&id.to_string());
+    let after = parameters.cursor(|text| listing.position(text).map(u64::from_be_bytes));
+    parameters.finish()?;
+    let page = call.service.audit_service().task_events(&caller, id, after.unwrap_or(0), limit).await?;
+    let sees_secrets = call.service.audit_service().may_see_secrets(&caller, id);
+    let to_response = |record| {
+        let mut event = AuditEvent::of(record, caller.tenant());
+        if let Some(action) = event.data.pointer_mut("/definition/action").filter(|_| !sees_secrets) {
+            conceal_json(action);
+        }
+        event.into()
+    };
+    let items = page.records.iter().map(to_response);
+    Ok(HttpResponse::Ok().json(List::<Event> {
+        items: items.collect(),
+        next_cursor: page.next.map(|next| listing.cursor(&next.to_be_bytes())),
+    }))
+}

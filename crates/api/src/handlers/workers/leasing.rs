@@ -1,0 +1,190 @@
+//! Handlers for external workers (leases and reports), and for targets that report their attempts
+//! asynchronously.
+
+use actix_web::HttpResponse;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Span;
+use escapement_executor::LeaseToken;
+use escapement_formats::json::Node;
+use escapement_responses::List;
+use escapement_responses::executions::Execution;
+use escapement_responses::workers::{LeaseExtension, Leased, StoredOutput};
+use escapement_security::TokenError;
+use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
+use escapement_service::workers::leasing::LeasedExecution;
+use escapement_service::workers::output::OutputReport;
+
+use crate::handlers::executions::{execution_response, live_details};
+use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
+use crate::problem::Problem;
+use crate::request::{Call, Content, Report};
+
+type HandlerResult = Result<HttpResponse, Problem>;
+
+/// Leases executions from a queue to a worker. With `wait`, the request blocks until one is available.
+#[utoipa::path(
+    post, path = "/api/workers/{queue}/lease", operation_id = "lease_executions", tag = "workers",
+    params(("queue" = String, Path, description = "The queue's name, as in the tasks' action; encode `%` as `%25`"), IdempotencyKey),
+    request_body = LeaseRequest,
+    responses(
+        (status = 200, description = "The leased executions; empty if none became available in time", body = List<Leased>),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let mut request = input::lease_request(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
+    request.wait.0 =
+        request.wait.0.saturating_sub(u64::try_from(call.waited().as_millis()).unwrap_or(u64::MAX));
+    let leased = call
+        .service
+        .worker_service()
+        .lease_while(&caller, &request, || call.check_credential().is_ok())
+        .await?;
+    match call.check_credential() {
+        // The token was accepted for this request, and the worker can report with its next one.
+        Err(TokenError::Expired) if !leased.is_empty() || request.wait == Span::ZERO => {}
+        // If a revocation overtook the proposal, the payloads are withheld and the leases expire.
+        checked => checked?,
+    }
+    let to_response = |leased: &LeasedExecution| {
+        let (task_name, open) = live_details(&call, &caller, &leased.row);
+        Leased::of(leased, caller.tenant(), task_name, open)
+    };
+    let items: Vec<Leased> = leased.iter().map(to_response).collect();
+    Ok(HttpResponse::Ok().json(List::whole(items)))
+}
+
+/// Sends a heartbeat: extends the attempt's lease and returns whether the attempt should stop.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/heartbeat", operation_id = "extend_lease", tag = "workers",
+    params(ExecutionInPath),
+    request_body = Heartbeat,
+    responses(
+        (status = 200, description = "The extended lease", body = LeaseExtension),
+        (status = 401, description = "Neither a token nor a target's lease token was sent"),
+        (status = 404, description = "Execution not found"),
+        (status = 409, description = "The attempt has ended or is held by another worker"),
+    )
+)]
+pub(crate) async fn heartbeat(report: Report, body: Content) -> HandlerResult {
+    let (node, id, target) = read_report(&report, &body)?;
+    let call = &report.call;
+    let extension = match target {
+        None => {
+            let caller = call.writer(Some(node))?;
+            let token = input::heartbeat(node).map_err(Problem::invalid)?;
+            call.service.worker_service().heartbeat(&caller, id, token).await?
+        }
+        Some(token) => {
+            input::heartbeat(node).map_err(Problem::invalid)?;
+            call.service.worker_service().target_lives(id, token).await?
+        }
+    };
+    Ok(HttpResponse::Ok().json(LeaseExtension::from(extension)))
+}
+
+/// Reports an attempt's progress.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/progress", operation_id = "report_progress", tag = "workers",
+    params(ExecutionInPath),
+    request_body = ProgressReport,
+    responses(
+        (status = 200, description = "The execution", body = Execution),
+        (status = 401, description = "Neither a token nor a target's lease token was sent"),
+        (status = 404, description = "Execution not found"),
+        (status = 409, description = "The attempt has ended or is held by another worker"),
+    )
+)]
+pub(crate) async fn progress(report: Report, body: Content) -> HandlerResult {
+    let (node, id, target) = read_report(&report, &body)?;
+    let call = &report.call;
+    let (row, caller) = match target {
+        None => {
+            let caller = call.writer(Some(node))?;
+            let (token, reported) = input::progress(node).map_err(Problem::invalid)?;
+            (call.service.worker_service().report_progress(&caller, id, token, reported).await?, caller)
+        }
+        Some(token) => {
+            let (_, reported) = input::progress(node).map_err(Problem::invalid)?;
+            call.service
+                .worker_service()
+                .target_progresses(call.correlation_id(), id, token, reported)
+                .await?
+        }
+    };
+    Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+}
+
+/// Appends lines to an attempt's output. Repeated lines are ignored, and nothing is stored after a gap.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/output", operation_id = "append_output", tag = "workers",
+    params(ExecutionInPath),
+    request_body = OutputReport,
+    responses(
+        (status = 200, description = "The position from which to continue", body = StoredOutput),
+        (status = 404, description = "Execution not found"),
+        (status = 409, description = "The attempt has ended or is held by another worker"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn output(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let id = call.execution()?;
+    let report = OutputReport::parse(node).map_err(Problem::invalid)?;
+    let stored = call.service.worker_service().append_output(&caller, id, report).await?;
+    Ok(HttpResponse::Ok().json(StoredOutput { stored }))
+}
+
+/// Completes an attempt.
+#[utoipa::path(
+    post, path = "/api/executions/{id}/complete", operation_id = "complete_attempt", tag = "workers",
+    params(ExecutionInPath, IdempotencyKey),
+    request_body = CompletionReport,
+    responses(
+        (status = 200, description = "The execution", body = Execution),
+        (status = 401, description = "Neither a token nor a target's lease token was sent"),
+        (status = 404, description = "Execution not found"),
+        (status = 409, description = "The attempt has already ended or is held by another worker"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
+    let (node, id, target) = read_report(&report, &body)?;
+    let call = &report.call;
+    let result_bytes_max = call.service.worker_service().result_bytes_max(id).await?;
+    let (row, caller) = match target {
+        None => {
+            let caller = call.writer(Some(node))?;
+            let input::Completion { token, outcome } =
+                input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?;
+            (call.service.worker_service().complete_attempt(&caller, id, token, outcome).await?, caller)
+        }
+        Some(token) => {
+            let outcome = input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?.outcome;
+            call.service.worker_service().target_completes(call.correlation_id(), id, token, outcome).await?
+        }
+    };
+    Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+}
+
+/// Reads the parts common to all reports, and the lease token if it is a target's, which needs no other
+/// credential.
+fn read_report<'b>(
+    report: &Report,
+    body: &'b Content,
+) -> Result<(Node<'b>, ExecutionId, Option<LeaseToken>), Problem> {
+    let call = &report.call;
+    let content = call.required_content(body);
+    let target = content.as_ref().ok().and_then(|node| input::lease_token(*node));
+    if report.is_anonymous && target.is_none() {
+        // An unauthenticated caller learns nothing else.
+        return Err(TokenError::Missing.into());
+    }
+    call.parameters()?.finish()?;
+    Ok((content?, call.execution()?, target))
+}

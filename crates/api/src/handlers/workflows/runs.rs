@@ -1,0 +1,128 @@
+//! Handlers for runs of workflows and chains.
+
+use actix_web::HttpResponse;
+use actix_web::http::header::LOCATION;
+use escapement_domain::execution::state::Status as DomainStatus;
+use escapement_domain::identifier::ExecutionId;
+use escapement_formats::json::{Shape, read, shown};
+use escapement_responses::List;
+use escapement_responses::executions::Status;
+use escapement_responses::workflows::run::Run;
+use escapement_responses::workflows::steps::{MatrixItem, items_of};
+use escapement_service::Caller;
+use escapement_service::workflows::step_retries::RunRetry;
+use escapement_service::workflows::steps::WholeRun;
+
+use crate::cursor::Listing;
+use crate::openapi::parameters::{Paging, ReadConsistency};
+use crate::problem::Problem;
+use crate::request::{Call, Content};
+
+type HandlerResult = Result<HttpResponse, Problem>;
+
+/// Returns a run of a workflow or chain with its steps.
+#[utoipa::path(
+    get, path = "/api/runs/{id}", operation_id = "get_run", tag = "runs",
+    params(("id" = String, Path, description = "The run's id, which is that of its first execution"), ReadConsistency),
+    responses(
+        (status = 200, description = "The run", body = Run),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn get(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let run = call.service.workflow_service().whole_run(&caller, call.run()?).await?;
+    Ok(HttpResponse::Ok().json(response(&caller, run)))
+}
+
+/// Lists the started items of a step's matrix, in the order of the matrix.
+#[utoipa::path(
+    get, path = "/api/runs/{id}/steps/{step}/items", operation_id = "list_matrix_items", tag = "runs",
+    params(
+        ("id" = String, Path, description = "The run's id"),
+        ("step" = String, Path, description = "The step's name"),
+        ("status" = Option<Status>, Query, description = "Filter by status"),
+        Paging,
+        ReadConsistency,
+    ),
+    responses(
+        (status = 200, description = "A page of results", body = List<MatrixItem>),
+        (status = 404, description = "There is no such run or step"),
+    )
+)]
+pub(crate) async fn items(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let (id, name) = (call.run()?, call.segment("step"));
+    let status = parameters.choice("status", &DomainStatus::ALL.map(|status| (status.name(), status)));
+    let limit = parameters.limit();
+    let listing = item_listing(&caller, id, name, status);
+    let start = parameters.cursor(|text| listing.position(text).map(u32::from_be_bytes));
+    parameters.finish()?;
+    let workflow = call.service.workflow_service().workflow_run(&caller, id).await?;
+    let Some(step) = workflow.as_ref().and_then(|workflow| workflow.step(name)) else {
+        return Err(Problem::not_found(format!("the run has no step `{}`", shown(name))));
+    };
+    let cursor = |next: u32| listing.cursor(&next.to_be_bytes());
+    Ok(HttpResponse::Ok().json(items_of(step, status, start.unwrap_or(0), limit, cursor)))
+}
+
+fn item_listing(caller: &Caller, run: ExecutionId, step: &str, status: Option<DomainStatus>) -> Listing {
+    Listing::new("matrix items", caller.tenant()).filtered(&format!("{run} {step} {status:?}"))
+}
+
+fn response(caller: &Caller, run: WholeRun) -> Run {
+    let id = run.run.id;
+    Run::whole(run, |step, next| item_listing(caller, id, step, None).cursor(&next.to_be_bytes()))
+}
+
+/// Cancels a run: its unfinished executions are cancelled and no further step starts, except a workflow's
+/// `always` steps.
+#[utoipa::path(
+    post, path = "/api/runs/{id}/cancel", operation_id = "cancel_run", tag = "runs",
+    params(("id" = String, Path, description = "The run's id")),
+    responses(
+        (status = 202, description = "Cancellation was requested", body = Run),
+        (status = 404, description = "Not found"),
+        (status = 409, description = "The run has already ended"),
+    )
+)]
+pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    call.no_content(&body)?;
+    let caller = call.writer(None)?;
+    Ok(accepted(&caller, call.service.workflow_service().cancel_whole_run(&caller, call.run()?).await?))
+}
+
+/// Retries a run from its failed steps. The first failed step on each path gets another attempt, later steps
+/// are re-evaluated, and successful steps are kept. With `from`, a workflow repeats that step and those that
+/// follow it, even if the run succeeded.
+#[utoipa::path(
+    post, path = "/api/runs/{id}/retry", operation_id = "retry_run", tag = "runs",
+    params(("id" = String, Path, description = "The run's id")),
+    request_body = Option<RunRetry>,
+    responses(
+        (status = 202, description = "The run continues", body = Run),
+        (status = 404, description = "Not found"),
+        (status = 409, description = "The run has not ended, no step failed, or its history is incomplete"),
+        (status = 422, description = "`from` is not a step of the run"),
+    )
+)]
+pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
+    let retry =
+        node.map(|node| read::document(node, RunRetry::read)).transpose().map_err(Problem::invalid)?;
+    let from = retry.and_then(|retry| retry.from);
+    // An empty body and `{}` are the same request for an idempotency key.
+    let caller = call.writer(node.filter(|_| from.is_some()))?;
+    let run = call.service.workflow_service().retry_whole_run(&caller, call.run()?, from.as_deref()).await?;
+    Ok(accepted(&caller, run))
+}
+
+fn accepted(caller: &Caller, run: WholeRun) -> HttpResponse {
+    let location = format!("/api/runs/{}", run.run.id);
+    HttpResponse::Accepted().insert_header((LOCATION, location)).json(response(caller, run))
+}

@@ -1,0 +1,201 @@
+//! The authorization decision: made once per request, after routing and before the body is read.
+//!
+//! Its inputs are the matched route's [`Access`], the credential, and the path parameters as the handler
+//! decodes them. Invariant: the spelling of a path cannot change the decision, because nothing here reads the
+//! path.
+
+use actix_web::body::BoxBody;
+use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::http::StatusCode;
+use actix_web::http::header::{ACCEPT, AUTHORIZATION, Allow};
+use actix_web::middleware::Next;
+use actix_web::web::Data;
+use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse};
+use escapement_security::{Principal, TokenError};
+use escapement_service::ServiceError;
+
+use super::entry::Shared;
+use super::limited_keys;
+use super::revocation::Credential;
+use crate::access::Access;
+use crate::handlers::agent_protocol;
+use crate::pages::token_in;
+use crate::problem::Problem;
+use crate::router::{Resource, Route};
+use crate::shards::{proxy, routing};
+
+/// The middleware around every handler.
+pub(crate) async fn guard(
+    resource: &'static Resource,
+    request: ServiceRequest,
+    next: Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    request.extensions_mut().insert(resource);
+    let Some(shared) = request.app_data::<Data<Shared>>().cloned() else {
+        return Ok(request.into_response(HttpResponse::InternalServerError().finish()));
+    };
+    let Some(route) = resource.routes.iter().find(|route| route.method == *request.method()) else {
+        let response = unknown_method(resource, request.request(), &shared).await;
+        return Ok(request.into_response(response.unwrap_or_else(HttpResponse::from_error)));
+    };
+    let handler = async |request| serve_here(route, request, &shared, &next).await;
+    match &shared.shards {
+        // Boxed, so that a cluster without shards does not pay for the size of this future.
+        Some(link) => Ok(Box::pin(routing::serve(route, request, &shared, link, handler)).await),
+        None => match proxy::refuse_if_forwarded(request.request()) {
+            Ok(()) => handler(request).await,
+            Err(problem) => Ok(request.error_response(problem)),
+        },
+    }
+}
+
+async fn serve_here(
+    route: &Route,
+    request: ServiceRequest,
+    shared: &Data<Shared>,
+    next: &Next<BoxBody>,
+) -> Result<ServiceResponse, Error> {
+    let access = route.entry.access;
+    let (principal, credential) = match authenticate(access, request.request(), shared).await {
+        Ok(caller) => caller.unzip(),
+        Err(error) => return Ok(request.error_response(error)),
+    };
+    let serve = async |request: ServiceRequest| {
+        let response = match authorize(route, principal, request.request(), shared).await {
+            Ok(()) => next.call(request).await?,
+            Err(problem) => request.error_response(refusal(shared, access, problem)),
+        };
+        Ok::<_, Error>(shared.forwarder.complete(&shared.service, response).await)
+    };
+    match credential {
+        Some(credential) => {
+            credential.supervise(request, serve, |error| refusal(shared, access, error.into())).await
+        }
+        None => serve(request).await,
+    }
+}
+
+/// Responds to a path that is not in the table.
+pub(crate) async fn unknown_path(
+    request: HttpRequest,
+    shared: Data<Shared>,
+) -> Result<HttpResponse, Problem> {
+    let headers = request.headers();
+    let wants_page =
+        headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().starts_with(b"text/html"));
+    if wants_page && !headers.contains_key(AUTHORIZATION) && !request.path().contains("/api/") {
+        return Ok(shared
+            .pages
+            .refusal(Problem::not_found("There is no page at this address."))
+            .error_response());
+    }
+    // A browser has no bearer token to send. Its cookie is not checked, so that `/favicon.ico` counts against
+    // no limit.
+    if headers.contains_key(AUTHORIZATION) || token_in(headers).is_none() {
+        bearer(&request, &shared).await?;
+    }
+    Ok(HttpResponse::NotFound().finish())
+}
+
+async fn unknown_method(
+    resource: &Resource,
+    request: &HttpRequest,
+    shared: &Data<Shared>,
+) -> Result<HttpResponse, Problem> {
+    let reads_token =
+        |route: &Route| matches!(route.entry.access, Access::Token(..) | Access::TokenOrLeaseToken(..));
+    if resource.routes.iter().any(reads_token) {
+        bearer(request, shared).await?;
+    }
+    let allowed = Allow(resource.routes.iter().map(|route| route.method.clone()).collect());
+    Ok(HttpResponse::MethodNotAllowed().insert_header(allowed).finish())
+}
+
+/// Identifies the caller by the credential that the route reads; `None` if there is no caller.
+async fn authenticate(
+    access: Access,
+    request: &HttpRequest,
+    shared: &Data<Shared>,
+) -> Result<Option<(Principal, Credential)>, Error> {
+    if access.is_page() && !request.method().is_safe() && !shared.site.is_same_origin(request) {
+        let detail = "this form was not submitted from a page of this site; behind a proxy, the node's \
+                      public_url must be the address in the browser";
+        return Err(Problem::bad_header(detail).into());
+    }
+    match access {
+        Access::Public | Access::PublicPage => Ok(None),
+        Access::AgentKey => Ok(agent_protocol::authenticate(request, shared).await.map(|()| None)?),
+        Access::TokenOrLeaseToken(..) if !request.headers().contains_key(AUTHORIZATION) => Ok(None),
+        Access::Token(..) | Access::TokenOrLeaseToken(..) => Ok(Some(bearer(request, shared).await?)),
+        Access::OptionalSession | Access::Session(_) => session(access, request, shared).await,
+    }
+}
+
+async fn bearer(request: &HttpRequest, shared: &Data<Shared>) -> Result<(Principal, Credential), Problem> {
+    let token = shared.admission.bearer_token(request)?;
+    let principal = shared.admission.identify(token, request).await?;
+    shared.admission.count_request(&principal, request)?;
+    request.extensions_mut().insert(principal.clone());
+    Ok((principal, Credential::new(shared, token)))
+}
+
+async fn session(
+    access: Access,
+    request: &HttpRequest,
+    shared: &Data<Shared>,
+) -> Result<Option<(Principal, Credential)>, Error> {
+    let Some(token) = token_in(request.headers()).filter(|token| !token.is_empty()) else {
+        return Ok(None);
+    };
+    let principal = match shared.admission.identify(token, request).await {
+        Ok(principal) => principal,
+        Err(problem) if problem.status == StatusCode::UNAUTHORIZED => return Ok(None),
+        // Others at the same address may have used up the limit, and this user must still be able to sign in.
+        Err(problem) if access == Access::OptionalSession => {
+            return Err(shared.pages.sign_in_refusal(shared, problem));
+        }
+        Err(problem) => return Err(refusal(shared, access, problem)),
+    };
+    shared
+        .admission
+        .count_request(&principal, request)
+        .map_err(|problem| refusal(shared, access, problem))?;
+    if principal.limits.is_some() {
+        return Ok(None);
+    }
+    request.extensions_mut().insert(principal.clone());
+    Ok(Some((principal, Credential::new(shared, token))))
+}
+
+/// Decides whether the caller may use the route with these path parameters.
+async fn authorize(
+    route: &Route,
+    principal: Option<Principal>,
+    request: &HttpRequest,
+    shared: &Shared,
+) -> Result<(), Problem> {
+    if let (Access::Token(..) | Access::Session(_), Some(principal)) = (route.entry.access, &principal) {
+        routing::refuse_if_importing(&principal.tenant, request, shared)?;
+    }
+    match (route.entry.access, principal) {
+        (Access::Public | Access::PublicPage | Access::OptionalSession | Access::AgentKey, _)
+        | (Access::TokenOrLeaseToken(..), None) => Ok(()),
+        (Access::Token(..) | Access::Session(_), None) => Err(TokenError::Missing.into()),
+        (Access::Session(requirement), Some(principal)) => {
+            Ok(requirement.check(&principal).map_err(ServiceError::from)?)
+        }
+        (
+            Access::Token(requirement, scope) | Access::TokenOrLeaseToken(requirement, scope),
+            Some(principal),
+        ) => {
+            requirement.check(&principal).map_err(ServiceError::from)?;
+            let operation = route.operation_id.as_deref().unwrap_or_default();
+            limited_keys::check(&shared.service, principal, operation, scope, request).await
+        }
+    }
+}
+
+/// A problem in the form that the route's clients read.
+pub(crate) fn refusal(shared: &Shared, access: Access, problem: Problem) -> Error {
+    if access.is_page() { shared.pages.refusal(problem) } else { problem.into() }
+}

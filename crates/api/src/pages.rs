@@ -1,0 +1,62 @@
+//! What the middleware needs to know about the dashboard, which depends on it: the session cookie, and the pages
+//! that replace problem details in a browser.
+
+use actix_web::http::header::{COOKIE as COOKIES, HeaderMap};
+use actix_web::web::Data;
+use actix_web::{Error, HttpRequest, HttpResponse};
+use futures::future::LocalBoxFuture;
+
+use crate::middleware::entry::Shared;
+use crate::problem::Problem;
+
+/// The name of the session cookie.
+pub const COOKIE: &str = "escapement";
+
+/// A one-time sign-in link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OnceLink {
+    /// The code in the link.
+    pub code: String,
+    /// The token that the user receives.
+    pub token: String,
+}
+
+/// The pages that the middleware and the route `/` show.
+pub trait Pages: Send + Sync {
+    /// The overview for a signed-in user, otherwise the sign-in form.
+    fn home(&self, request: HttpRequest, shared: Data<Shared>) -> LocalBoxFuture<'static, HttpResponse>;
+
+    /// A problem as a page, or a redirect to the sign-in form.
+    fn refusal(&self, problem: Problem) -> Error;
+
+    /// The sign-in form, with the status of a problem.
+    fn sign_in_refusal(&self, shared: &Shared, problem: Problem) -> Error;
+}
+
+/// The token that a browser sent.
+pub(crate) fn token_in(headers: &HeaderMap) -> Option<&str> {
+    cookie(headers, COOKIE)
+}
+
+/// Returns the value of a cookie.
+pub fn cookie<'h>(headers: &'h HeaderMap, cookie_name: &str) -> Option<&'h str> {
+    let cookies = headers.get_all(COOKIES).filter_map(|value| value.to_str().ok());
+    let mut pairs =
+        cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.trim().split_once('='));
+    pairs.find(|(name, _)| *name == cookie_name).map(|(_, value)| value)
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::http::header::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn the_token_is_found_among_other_cookies() {
+        let mut headers = HeaderMap::new();
+        assert_eq!(token_in(&headers), None);
+        headers.insert(COOKIES, HeaderValue::from_static("theme=dark; escapement=a.b.c; x"));
+        assert_eq!(token_in(&headers), Some("a.b.c"));
+    }
+}

@@ -1,0 +1,359 @@
+//! `token`: signs JSON Web Tokens offline with the cluster's key, and manages API keys on a node.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use clap::{Args, Subcommand};
+use escapement_client::client::Request;
+use escapement_client::connection::{ConnectionOptions, Output};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note, pairs, short_time};
+use escapement_client::table::{Narrow, Table};
+use escapement_client::zone::Zone;
+use escapement_client::{system, with_client};
+use escapement_domain::timestamp::Timestamp;
+use escapement_formats::duration::{LenientDuration, parse_with_months};
+use escapement_formats::json::unknown_name_error;
+use escapement_formats::text;
+use escapement_responses::access::{ApiKey, NewApiKey};
+use escapement_security::{CustomRole, Keys, MintError, Role, TrustSettings};
+use escapement_service::access::input::TokenToRevoke;
+use serde_json::{Value, json};
+
+use crate::arguments::completion::role_names;
+use crate::arguments::listing::ListOptions;
+
+const MINT_EXAMPLES: &str = "Examples:
+  escapement token mint --key-file keys/jwt.key --subject ci --tenant acme --role editor
+  escapement token mint --key-file keys/jwt.key --subject ada --tenant acme --role admin --role cluster-admin --ttl 8h
+
+viewer reads its tenant's tasks and executions; editor also writes and runs its own tasks; operator also runs, pauses, cancels and retries all of the tenant's; admin also audits and manages the tenant. cluster-admin is separate: membership, backups and every tenant's audit log. `escapement token revoke --jwt FILE` revokes a token.";
+
+const REVOKE_EXAMPLES: &str = "Examples:
+  escapement token revoke ci                         an API key, by its name
+  escapement token revoke --jwt leaked.token         a JSON Web Token of your own tenant
+  escapement token revoke --jti 0c9f2b7e-8c1d        the same, by the id that the identity provider gave it";
+
+const CREATE_EXAMPLES: &str = "Examples:
+  escapement token create --name ci --role editor --expires 90d
+  escapement token create --name dashboard --role viewer > dashboard.key
+  escapement token create --name suites --role operator --queue suites --label team=qa
+  escapement token create --name patching --role operator --host-label role=web
+  escapement token create --name deploy --role editor --operation apply_tasks,plan_task_by_name,get_task_by_name
+
+A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, acts as `key:NAME`, and stops working when it is revoked. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
+
+/// Commands on tokens.
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Sign a JSON Web Token and print it
+    #[command(after_long_help = MINT_EXAMPLES)]
+    Mint {
+        /// The cluster's signing key (`security.jwt_key_file`): an HS256 secret or a PEM private key
+        #[arg(long, value_name = "FILE")]
+        key_file: PathBuf,
+        /// The user or service that the token identifies
+        #[arg(long)]
+        subject: String,
+        /// The tenant that the token gives access to
+        #[arg(long)]
+        tenant: String,
+        #[command(flatten)]
+        roles: RoleOptions,
+        /// How long the token is valid
+        #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = parse_ttl)]
+        ttl: LenientDuration,
+        /// The `iss` claim, if the cluster requires one (`security.issuer`)
+        #[arg(long)]
+        issuer: Option<String>,
+        /// The `aud` claim, if the cluster requires one (`security.audience`)
+        #[arg(long)]
+        audience: Option<String>,
+    },
+    /// Create an API key and print it
+    #[command(after_long_help = CREATE_EXAMPLES)]
+    Create {
+        /// The key's name: letters, digits, `-`, `_` and `.`
+        #[arg(long)]
+        name: String,
+        #[command(flatten)]
+        roles: RoleOptions,
+        /// How long the key is valid [default: until it is revoked]
+        #[arg(long, value_name = "DURATION")]
+        expires: Option<String>,
+        #[command(flatten)]
+        limits: LimitOptions,
+    },
+    /// List API keys and when each was last used
+    List(ListOptions),
+    /// Revoke an API key or a token
+    #[command(after_long_help = REVOKE_EXAMPLES)]
+    Revoke(Revocation),
+}
+
+/// The roles to grant.
+#[derive(Debug, Args)]
+pub(crate) struct RoleOptions {
+    /// A built-in role to grant; can be repeated
+    #[arg(long = "role", value_name = "ROLE", required_unless_present = "custom", value_delimiter = ',', value_parser = parse_role, add = role_names())]
+    built_in: Vec<Role>,
+    /// A custom role from the cluster's configuration (`security.roles`)
+    #[arg(long = "custom-role", value_name = "NAME", value_delimiter = ',')]
+    custom: Vec<String>,
+}
+
+impl RoleOptions {
+    /// The roles without duplicates. Custom roles have no permissions here, because the configuration is not
+    /// available.
+    fn distinct(self) -> Vec<Role> {
+        let custom = |name| Role::Custom(Arc::new(CustomRole { name, permissions: Vec::new() }));
+        let mut distinct: Vec<Role> = Vec::new();
+        for role in self.built_in.into_iter().chain(self.custom.into_iter().map(custom)) {
+            if !distinct.contains(&role) {
+                distinct.push(role);
+            }
+        }
+        distinct
+    }
+}
+
+/// What the key is limited to.
+#[derive(Debug, Args)]
+pub(crate) struct LimitOptions {
+    /// Restrict the key to leasing from this queue; can be repeated
+    #[arg(long = "queue", value_name = "QUEUE")]
+    queues: Vec<String>,
+    /// Restrict the key to tasks with this label; can be repeated
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    labels: Vec<(String, String)>,
+    /// Restrict the key to tasks that choose their hosts by this label; can be repeated
+    #[arg(long = "host-label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    host_labels: Vec<(String, String)>,
+    /// Restrict the key to this API operation, by its OpenAPI name; can be repeated
+    #[arg(long = "call", visible_alias = "operation", value_name = "NAME", value_delimiter = ',')]
+    calls: Vec<String>,
+}
+
+/// What is to be revoked.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Revocation {
+    /// An API key's name
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// The `jti` of a JSON Web Token
+    #[arg(long, value_name = "ID")]
+    jti: Option<String>,
+    /// A file that contains a JSON Web Token
+    #[arg(long, value_name = "FILE")]
+    jwt: Option<PathBuf>,
+}
+
+impl TokenCommand {
+    pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Mint { key_file, subject, tenant, roles, ttl, issuer, audience } => {
+                let trusted = TrustSettings { issuer, audience, ..TrustSettings::default() };
+                mint(&key_file, &subject, &tenant, &roles.distinct(), &ttl, trusted, screen)
+            }
+            Self::Create { name, roles, expires, limits } => {
+                let roles = roles.distinct();
+                let roles: Vec<&str> = roles.iter().map(Role::name).collect();
+                let LimitOptions { queues, labels, host_labels, calls } = limits;
+                let mut body = json!({ "name": name, "roles": roles, "expires_in": expires });
+                // Older nodes do not support restrictions and reject unknown fields.
+                if !queues.is_empty() {
+                    body["queues"] = json!(queues);
+                }
+                if !labels.is_empty() {
+                    body["labels"] = json!(BTreeMap::from_iter(labels));
+                }
+                if !host_labels.is_empty() {
+                    body["host_labels"] = json!(BTreeMap::from_iter(host_labels));
+                }
+                if !calls.is_empty() {
+                    body["calls"] = json!(calls);
+                }
+                let body = body.to_string();
+                let response = with_client(connection, async |client| {
+                    client.execute(&Request::post(["api", "api-keys"]).body(body)).await
+                })?;
+                note("this key is shown once: store it now");
+                screen.response(&response, |created: &NewApiKey, _| format!("{}\n", created.token))
+            }
+            Self::List(options) => {
+                let listed = with_client(connection, async |client| {
+                    client.execute(&options.request("api-keys")).await
+                })?;
+                screen.list(&listed, table)
+            }
+            Self::Revoke(revocation) => {
+                let (request, description) = revocation.request()?;
+                with_client(connection, async |client| client.execute(&request).await)?;
+                note(&format!("revoked {description}"));
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Revocation {
+    /// The request, and a description of what it revokes.
+    fn request(self) -> Result<(Request, String), Failure> {
+        if let Some(name) = self.name {
+            return Ok((
+                Request::delete(["api", "api-keys", &name]).with_fresh_key()?,
+                format!("API key {name}"),
+            ));
+        }
+        let body = match &self.jwt {
+            Some(file) => revocation_body(file)?,
+            None => TokenToRevoke { jti: self.jti.unwrap_or_default(), expires_at: None },
+        };
+        let description = format!("token {}", body.jti);
+        Ok((Request::post(["api", "revoked-tokens"]).with_fresh_key()?.json(&body)?, description))
+    }
+}
+
+/// The `jti` and expiry of the token in a file.
+fn revocation_body(file: &Path) -> Result<TokenToRevoke, Failure> {
+    let refused = |problem: &str| Failure::stopped(format!("{} holds {problem}", file.display()));
+    let token = std::fs::File::open(file).and_then(text::read);
+    let token = token.map_err(|error| Failure::file("read the token in", file, &error))?;
+    let claims = token.trim().split('.').nth(1).and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
+    let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok());
+    let claims = claims.ok_or_else(|| refused("no JSON Web Token"))?;
+    let Some(jti) = claims["jti"].as_str() else {
+        return Err(refused("a token without `jti`, which cannot be revoked: it can only expire"));
+    };
+    let expires_at = claims["exp"].as_i64().map(|end| Timestamp(end.saturating_mul(1_000)));
+    Ok(TokenToRevoke { jti: jti.to_owned(), expires_at })
+}
+
+fn table(keys: &[ApiKey], zone: Zone) -> String {
+    if keys.is_empty() {
+        return "no API keys; create one with `escapement token create --name NAME --role ROLE`\n".into();
+    }
+    let at = |what: &str| format!("{what} ({})", zone.name());
+    let expires = at("EXPIRES");
+    let used = at("LAST USED");
+    let mut table = Table::new(["NAME", "ROLES", "LIMITED TO", "BY", &expires, &used]).narrowing(&[
+        Narrow::Hide("BY"),
+        Narrow::Below("LIMITED"),
+        Narrow::NoYear("LAST USED"),
+        Narrow::Cut("ROLES"),
+    ]);
+    for key in keys {
+        table.row([
+            key.name.clone(),
+            key.roles.join(","),
+            limits(key),
+            key.created_by.clone(),
+            short_time(&key.expires_at, zone),
+            short_time(&key.last_used_at, zone),
+        ]);
+    }
+    table.to_string()
+}
+
+/// Summarizes a key's restrictions.
+fn limits(key: &ApiKey) -> String {
+    let queues = key.queues.iter().map(|queue| format!("queue {queue}"));
+    let hosts = pairs(&key.host_labels).into_iter().map(|label| format!("hosts {label}"));
+    let all: Vec<String> =
+        queues.chain(pairs(&key.labels)).chain(hosts).chain(key.calls.iter().cloned()).collect();
+    if all.is_empty() { "-".into() } else { all.join(", ") }
+}
+
+pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
+    let label = text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    label.ok_or_else(|| "expected name=value".into())
+}
+
+fn mint(
+    key_file: &Path,
+    subject: &str,
+    tenant: &str,
+    roles: &[Role],
+    ttl: &LenientDuration,
+    trusted: TrustSettings,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    if let Some(warning) = &ttl.warning {
+        note(&format!("warning: --ttl: {warning}"));
+    }
+    let keys = Keys::load(key_file).map_err(|error| {
+            let advice = "a cluster's key is `security.jwt_key_file` of its configuration; `dev` keeps one in its data directory";
+            Failure::caused_by(&error).advise(advice)
+        })?;
+    let keys = keys.trusting(trusted);
+    let token = keys.mint(subject, tenant, roles, ttl.time, system::now()).map_err(|error| match error {
+        MintError::Name(_) | MintError::ReservedSubject | MintError::TimeToLive => {
+            Failure::Usage(error.to_string())
+        }
+        other => Failure::caused_by(&other),
+    })?;
+    match screen.output {
+        Output::Table => screen.line(&token),
+        Output::Json => screen.line(&json!({ "token": token }).to_string()),
+    }
+}
+
+/// Reads the name of a built-in role.
+fn parse_role(text: &str) -> Result<Role, String> {
+    let names: Vec<&str> = Role::BUILT_IN.iter().map(Role::name).collect();
+    let found = Role::BUILT_IN.iter().find(|role| role.name() == text);
+    found.cloned().ok_or_else(|| unknown_name_error(text, &names))
+}
+
+fn parse_ttl(text: &str) -> Result<LenientDuration, String> {
+    let ttl = parse_with_months(text).ok_or("a duration such as 90s, 1h or 1h30m is needed")?;
+    if ttl.time < std::time::Duration::from_secs(1) {
+        Err("a token must be valid for at least one second".into())
+    } else {
+        Ok(ttl)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_role_can_be_typed_by_its_name() {
+        for role in Role::BUILT_IN {
+            assert_eq!(parse_role(role.name()), Ok(role));
+        }
+        assert!(parse_role("edtor").is_err_and(|problem| problem.contains("did you mean `editor`")));
+    }
+
+    #[test]
+    fn a_time_to_live_is_a_duration_of_a_second_or_more() {
+        assert_eq!(parse_ttl("1h30m").map(|ttl| ttl.time), Ok(std::time::Duration::from_secs(5_400)));
+        for text in ["0s", "1", "soon", "999ms"] {
+            assert!(parse_ttl(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_token_is_one_line_that_the_key_accepts() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let key_file = directory.path().join("jwt.key");
+        std::fs::write(&key_file, "0123456789abcdef0123456789abcdef\n").expect("written");
+        let built_in = vec![Role::Admin, Role::ClusterAdmin, Role::Admin];
+        let roles = RoleOptions { built_in, custom: vec!["deployer".into()] }.distinct();
+        let ttl = parse_ttl("1m").expect("a duration");
+        let mut out = Vec::new();
+        let zone = escapement_client::zone::Zone(chrono_tz::Tz::UTC);
+        let mut screen = Screen { out: &mut out, output: Output::Table, zone, style: Default::default() };
+        mint(&key_file, "ada", "acme", &roles, &ttl, TrustSettings::default(), &mut screen).expect("minted");
+        let token = String::from_utf8(out).expect("a text");
+        let principal =
+            Keys::load(&key_file).expect("a key").verify(token.trim_end(), system::now()).expect("accepted");
+        assert_eq!((principal.subject.as_str(), principal.tenant.as_str()), ("ada", "acme"));
+        assert_eq!(principal.roles, [Role::Admin, Role::ClusterAdmin]);
+    }
+}

@@ -1,0 +1,282 @@
+//! `alert`: rules that watch a tenant's metrics and can be tested against history before they notify anyone.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, json_text, note, or_empty, short_time};
+use escapement_client::table::{Narrow, Table};
+use escapement_client::zone::Zone;
+use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::words::Words as _;
+use escapement_responses::alerts::AlertTrial;
+use escapement_responses::received::Alert;
+use escapement_service::alerts::AlertMetric;
+use serde_json::{Map, Value, json};
+
+use crate::arguments::completion::task_names;
+use crate::arguments::document::read_json;
+use crate::arguments::listing::ListOptions;
+use crate::arguments::time_input::parse_instant;
+use crate::notifications::notification::parse_label;
+
+/// Testing a rule against many tasks or a long range is slow.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The flag for each field of a request. A longer pointer precedes its prefix.
+const FLAGS: [(&str, &str); 11] = [
+    ("/figure", "--metric"),
+    ("/limit", "--threshold"),
+    ("/spreads", "--deviations"),
+    ("/over", "--window"),
+    ("/at_least", "--min-executions"),
+    ("/tasks/names", "--task"),
+    ("/tasks/labels", "--label"),
+    ("/tasks", "--task or --label"),
+    ("/queue", "--queue"),
+    ("?from", "--from"),
+    ("?to", "--to"),
+];
+
+const PUT_EXAMPLES: &str = "Examples:
+  escapement alert put slow --metric running_time      executions that take far longer than usual
+  escapement alert put failures --metric failure_rate --threshold 0.2 --window 30m
+  escapement alert put imports --metric duration --label team=data      unusual for this hour of the day
+  escapement alert put disks --metric disk_free --threshold 10000000000
+  escapement alert put filling --metric disk_full_in      a disk will be full within a day at its current rate
+  escapement alert put runners --metric queue_age --threshold 10m --queue suites      no worker leases from the queue
+
+Without --threshold, a rule detects anomalies: values far from the median of the same hour over the previous 14 days. Test it first: `escapement alert test` takes the same options. Notifications include alerts unless they select other events.";
+
+const TEST_EXAMPLES: &str = "Examples:
+  escapement alert test slow                                                an existing rule
+  escapement alert test failures --metric failure_rate --threshold 0.1      a rule that is not saved
+  escapement alert test slow --from 2026-03-01T00:00:00Z";
+
+/// Commands on alert rules.
+#[derive(Debug, Subcommand)]
+pub(crate) enum AlertCommand {
+    /// Create or replace an alert rule
+    #[command(after_long_help = PUT_EXAMPLES)]
+    Put {
+        #[command(flatten)]
+        alert: AlertName,
+        #[command(flatten)]
+        rule: Box<RuleOptions>,
+    },
+    /// List alert rules and the alerts that are firing
+    List(ListOptions),
+    /// Show when a rule would have fired, without notifying anyone
+    #[command(after_long_help = TEST_EXAMPLES)]
+    Test {
+        #[command(flatten)]
+        alert: AlertName,
+        #[command(flatten)]
+        rule: Box<RuleOptions>,
+        /// Start of the time range [default: 7 days ago]
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+        from: Option<Timestamp>,
+        /// End of the time range [default: now]
+        #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+        to: Option<Timestamp>,
+    },
+    /// Delete an alert rule
+    Delete(AlertName),
+}
+
+/// Selects a rule.
+#[derive(Debug, Args)]
+pub(crate) struct AlertName {
+    /// The rule's name: letters, digits, `-`, `_` and `.`
+    #[arg(value_name = "NAME")]
+    name: String,
+}
+
+/// A rule's definition.
+#[derive(Debug, Args)]
+pub(crate) struct RuleOptions {
+    /// The rule in JSON; - for standard input
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["metric", "threshold", "deviations", "window", "min_executions", "task", "label", "queue"])]
+    file: Option<PathBuf>,
+    /// The metric to watch
+    #[arg(long = "figure", visible_alias = "metric", value_parser = metric_parser())]
+    metric: Option<String>,
+    /// Threshold: 0.2 for a rate, 5m for a duration, a number for a queue length, bytes for disks
+    #[arg(long = "limit", visible_alias = "threshold", value_name = "VALUE", requires = "metric")]
+    threshold: Option<String>,
+    /// Anomaly threshold, as a multiple of the usual spread [default: 5]
+    #[arg(
+        long = "spreads",
+        visible_alias = "deviations",
+        value_name = "N",
+        requires = "metric",
+        conflicts_with = "threshold"
+    )]
+    deviations: Option<u32>,
+    /// The time window to evaluate [default: 1h]
+    #[arg(long = "over", visible_alias = "window", value_name = "DURATION", requires = "metric")]
+    window: Option<String>,
+    /// Minimum number of executions in the window [default: 10]
+    #[arg(long = "at-least", visible_alias = "min-executions", value_name = "N", requires = "metric")]
+    min_executions: Option<u32>,
+    /// Only the task with this name
+    #[arg(long, value_name = "NAME", requires = "metric", add = task_names())]
+    task: Vec<String>,
+    /// Only tasks with this label, such as team=qa
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, requires = "metric")]
+    label: Vec<(String, String)>,
+    /// Only executions waiting in this worker queue
+    #[arg(long, value_name = "QUEUE", requires = "metric")]
+    queue: Option<String>,
+}
+
+fn metric_parser() -> clap::builder::PossibleValuesParser {
+    AlertMetric::WORDS.iter().map(|(metric_name, _)| *metric_name).collect::<Vec<_>>().into()
+}
+
+impl RuleOptions {
+    /// The rule as a request body, or `None` if no rule option was given.
+    fn body(&self) -> Result<Option<String>, Failure> {
+        if let Some(file) = &self.file {
+            return read_json(file, "run `put` once for each, with its own name").map(Some);
+        }
+        let Some(metric) = &self.metric else { return Ok(None) };
+        // Numbers are sent as JSON numbers. The node validates the type for the metric.
+        let limit = self.threshold.as_ref().map(|limit| {
+            let number = limit.parse::<serde_json::Number>();
+            number.map_or_else(|_| Value::from(limit.as_str()), Value::Number)
+        });
+        let labels: Map<String, Value> =
+            self.label.iter().map(|(name, value)| (name.clone(), value.as_str().into())).collect_tree();
+        let rule = json!({
+            "figure": metric, "limit": limit, "spreads": self.deviations, "over": self.window,
+            "at_least": self.min_executions,
+            "tasks": { "names": self.task, "labels": labels }, "queue": self.queue,
+        });
+        Ok(Some(rule.to_string()))
+    }
+
+    /// Makes a rejection name flags instead of JSON fields, unless the rule was given as JSON.
+    fn with_flags(&self, mut failure: Failure) -> Failure {
+        let Failure::Refused(problem) = &mut failure else { return failure };
+        if self.file.is_some() || problem.errors.is_empty() {
+            return failure;
+        }
+        for error in &mut problem.errors {
+            if let Some((pointer, flag)) =
+                FLAGS.iter().find(|(pointer, _)| error.pointer.starts_with(pointer))
+            {
+                // Only at the start, because a quoted value further on is the user's text.
+                if let Some(rest) = error.detail.strip_prefix(&format!("`{}` is ", &pointer[1..])) {
+                    error.detail = rest.to_owned();
+                }
+                error.pointer = (*flag).to_owned();
+            }
+        }
+        // It only repeats or counts the errors.
+        problem.detail.clear();
+        failure
+    }
+}
+
+impl AlertName {
+    fn path(&self) -> [&str; 3] {
+        ["api", "alerts", &self.name]
+    }
+}
+
+impl AlertCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Put { alert, rule } => {
+                let body = rule.body()?.ok_or_else(|| {
+                    Failure::stopped("no metric was given").advise("add --metric, or --file")
+                })?;
+                let request = Request::put(alert.path()).with_fresh_key()?.body(body);
+                let response = client.execute(&request).await.map_err(|failure| rule.with_flags(failure))?;
+                screen.response(&response, |alert: &Alert, _| {
+                    let name = &alert.name;
+                    let is_testable = |(metric_name, known): &(&str, AlertMetric)| {
+                        *metric_name == alert.metric && known.is_on_record()
+                    };
+                    let hint = if AlertMetric::WORDS.iter().any(is_testable) {
+                        format!("; test it against history: escapement alert test {name}")
+                    } else {
+                        String::new()
+                    };
+                    format!("saved alert {name}: {}{hint}\n", condition(alert))
+                })
+            }
+            Self::List(options) => screen.list(&client.execute(&options.request("alerts")).await?, table),
+            Self::Test { alert, rule, from, to } => {
+                let [api, alerts, name] = alert.path();
+                let mut request =
+                    Request::post([api, alerts, name, "test"]).query("from", from).query("to", to);
+                if let Some(body) = rule.body()? {
+                    request = request.body(body);
+                }
+                let response = client.execute(&request.timeout(TEST_TIMEOUT)).await;
+                screen.response(&response.map_err(|failure| rule.with_flags(failure))?, backtest)
+            }
+            Self::Delete(alert) => {
+                client.execute(&Request::delete(alert.path()).with_fresh_key()?).await?;
+                note(&format!("deleted alert {}", alert.name));
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Describes a rule's metric and threshold.
+fn condition(alert: &Alert) -> String {
+    match &alert.limit {
+        Some(limit) if matches!(&*alert.metric, "disk_free" | "disk_full_in") => {
+            format!("{} < {}", alert.metric, json_text(limit))
+        }
+        Some(limit) => format!("{} > {}", alert.metric, json_text(limit)),
+        None => format!("unusual {}", alert.metric),
+    }
+}
+
+fn table(alerts: &[Alert], zone: Zone) -> String {
+    if alerts.is_empty() {
+        return "no alert rules; to alert on slow executions, run `escapement alert put slow --metric running_time`\n".into();
+    }
+    let since = format!("SINCE ({})", zone.name());
+    let mut table = Table::new(["NAME", "CONDITION", &since, "TASK", "REASON"]).narrowing(&[
+        Narrow::Below("REASON"),
+        Narrow::NoYear("SINCE"),
+        Narrow::Cut("CONDITION"),
+        Narrow::Cut("TASK"),
+    ]);
+    for alert in alerts {
+        let name = &alert.name;
+        let condition = condition(alert);
+        if alert.raised.is_empty() {
+            table.row([name.clone(), condition.clone(), "-".into(), String::new(), String::new()]);
+        }
+        for raised in &alert.raised {
+            let since = short_time(&raised.at, zone);
+            let task = or_empty(&raised.task_name);
+            table.row([name.clone(), condition.clone(), since, task, raised.reason.clone()]);
+        }
+    }
+    table.to_string()
+}
+
+fn backtest(backtest: &AlertTrial, zone: Zone) -> String {
+    let found = &backtest.items;
+    let [from, to] = [&backtest.from, &backtest.to].map(|at| short_time(at, zone));
+    if found.is_empty() {
+        return format!("the rule would not have fired from {from} to {to} ({})\n", zone.name());
+    }
+    let [begins, ends] = ["FROM", "TO"].map(|title| format!("{title} ({})", zone.name()));
+    let mut table = Table::new([&*begins, &ends, "REASON"]).narrowing(&[Narrow::Below("REASON")]);
+    for item in found {
+        table.row([short_time(&item.from, zone), short_time(&item.to, zone), item.reason.clone()]);
+    }
+    table.to_string()
+}

@@ -1,0 +1,27 @@
+//! Pagination options.
+
+use clap::Args;
+use escapement_client::client::Request;
+
+/// Selects a page of a list.
+#[derive(Debug, Args)]
+pub(crate) struct ListOptions {
+    /// Maximum number of results, up to 1000
+    #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    /// Continue from the cursor of the previous page
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+impl ListOptions {
+    /// The request for a page of a list.
+    pub(crate) fn request(&self, list: &str) -> Request {
+        self.page(Request::get(["api", list, ""]))
+    }
+
+    /// Restricts the request for a list to this page.
+    pub(crate) fn page(&self, list: Request) -> Request {
+        list.query("limit", Some(self.limit)).query("cursor", self.cursor.as_ref())
+    }
+}

@@ -1,0 +1,6 @@
+//! Arguments that commands of many features share.
+
+pub(crate) mod completion;
+pub(crate) mod document;
+pub(crate) mod listing;
+pub(crate) mod time_input;

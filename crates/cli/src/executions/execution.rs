@@ -1,0 +1,474 @@
+//! `execution`: inspects, cancels, retries and reprioritizes executions.
+
+use std::fmt::Write as _;
+
+use clap::{Args, Subcommand, ValueEnum};
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::response::WithJson;
+use escapement_client::screen::{Screen, exact_time, json_text, or_dash, or_empty, short_time};
+use escapement_client::table::{Narrow, Sheet, Table, shortened};
+use escapement_client::value_name;
+use escapement_client::zone::Zone;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Timestamp;
+use escapement_responses::executions::{self, Attempt, DeadLettersRetried, Execution, NotRetried};
+use escapement_service::limits::gate_input::ExecutionChange;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::logs::LogsOptions;
+use crate::arguments::completion::task_names;
+use crate::arguments::time_input::parse_instant;
+use crate::tasks::task_ref::{TaskRef, find_any};
+
+const LIST_EXAMPLES: &str = "\
+Examples:
+  escapement execution list --status failed
+  escapement execution list --task ID --limit 20
+  escapement execution list --from 2026-03-01T00:00:00Z --output json | jq '.items[] | {task_id, status, lateness_ms}'";
+
+const SHOW_EXAMPLES: &str = "\
+Examples:
+  escapement execution show ID
+  escapement execution show ID --output json | jq .attempts";
+
+const DEAD_LETTERS_EXAMPLES: &str = "\
+Examples:
+  escapement execution dead-letters
+  escapement execution dead-letters --task ID --from 2026-03-01T00:00:00Z
+  escapement execution dead-letters --output json | jq '.items[] | {id, status, reason, error}'";
+
+const RETRY_EXAMPLES: &str = "Examples:
+  escapement execution retry ID
+  escapement execution retry ID --force
+  escapement execution retry --all
+  escapement execution retry --all --task ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z
+
+With --all, every execution that `execution dead-letters` lists with the same filter is retried, except steps of a chain that follow another retried step: their run evaluates those again.
+
+A retry is the next attempt of the same execution: its targets see the same Idempotency-Key.";
+
+const PRIORITY_EXAMPLES: &str = "\
+Examples:
+  escapement execution list --status queued
+  escapement execution priority ID 9
+
+Within a priority, tenants get fair shares, and each tenant's executions go in the order of queueing.";
+
+/// Commands on executions.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ExecutionCommand {
+    /// List executions, newest first
+    #[command(after_long_help = LIST_EXAMPLES, alias = "ls")]
+    List(ListOptions),
+    /// Show an execution with its attempts
+    #[command(after_long_help = SHOW_EXAMPLES, aliases = ["get", "describe"])]
+    Show(ExecutionName),
+    Logs(LogsOptions),
+    /// Cancel a running or queued execution
+    Cancel(ExecutionName),
+    /// Retry an execution that has ended
+    #[command(after_long_help = RETRY_EXAMPLES)]
+    Retry(RetryOptions),
+    /// Change the priority of a queued execution
+    #[command(after_long_help = PRIORITY_EXAMPLES)]
+    Priority {
+        #[command(flatten)]
+        execution: ExecutionName,
+        /// From 0 (lowest) to 9 (highest)
+        #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(0..=9))]
+        priority: u8,
+    },
+    /// List permanently failed executions with their reasons, newest first
+    #[command(after_long_help = DEAD_LETTERS_EXAMPLES)]
+    DeadLetters(DeadLettersOptions),
+}
+
+/// Selects the executions to retry.
+#[derive(Debug, Args)]
+pub(crate) struct RetryOptions {
+    /// The execution's id
+    #[arg(value_name = "ID", value_parser = parse_execution, required_unless_present = "all", conflicts_with_all = ["all", "task", "status", "from", "to"])]
+    id: Option<ExecutionId>,
+    /// Retry every permanently failed execution
+    #[arg(long)]
+    all: bool,
+    /// Run a step that was skipped by its condition; the audit log records who forced it
+    #[arg(long, conflicts_with = "all")]
+    force: bool,
+    #[command(flatten)]
+    filter: DeadLetterFilter,
+}
+
+/// Filters permanently failed executions.
+#[derive(Debug, Args)]
+pub(crate) struct DeadLetterFilter {
+    /// Only executions of this task
+    #[arg(long, value_name = "TASK", add = task_names())]
+    task: Option<TaskRef>,
+    /// Only executions that ended with this status
+    #[arg(long, value_name = "STATUS", value_parser = ["failed", "timed_out", "lost"])]
+    status: Option<String>,
+    /// Only from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    to: Option<Timestamp>,
+}
+
+/// Options for listing permanently failed executions.
+#[derive(Debug, Args)]
+pub(crate) struct DeadLettersOptions {
+    #[command(flatten)]
+    filter: DeadLetterFilter,
+    /// Maximum number of results, up to 1000
+    #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    /// Continue from the cursor of the previous page
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+/// Selects an execution.
+#[derive(Debug, Args)]
+pub(crate) struct ExecutionName {
+    /// The execution's id
+    #[arg(value_name = "ID", value_parser = parse_execution)]
+    pub(crate) id: ExecutionId,
+}
+
+/// Which executions to list.
+#[derive(Debug, Args)]
+pub(crate) struct ListOptions {
+    /// Only executions of this task
+    #[arg(long, value_name = "TASK", add = task_names())]
+    task: Option<TaskRef>,
+    /// Only executions in this run. A workflow's steps are listed only with this option
+    #[arg(long, value_name = "ID", value_parser = parse_execution)]
+    run: Option<ExecutionId>,
+    /// Only executions with this status
+    #[arg(long, value_enum)]
+    status: Option<Status>,
+    /// Only from this time on
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    from: Option<Timestamp>,
+    /// Only before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_instant, allow_hyphen_values = true)]
+    to: Option<Timestamp>,
+    /// Maximum number of results, up to 1000
+    #[arg(long, default_value = "100", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    /// Continue from the cursor of the previous page
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+/// An execution's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum Status {
+    Queued,
+    Running,
+    Retrying,
+    Succeeded,
+    Failed,
+    Cancelled,
+    TimedOut,
+    Lost,
+    Skipped,
+}
+
+impl ExecutionName {
+    pub(crate) fn path(&self, rest: &[&str]) -> Vec<String> {
+        let mut path = vec!["api".to_owned(), "executions".to_owned(), self.id.to_string()];
+        path.extend(rest.iter().map(|segment| (*segment).to_owned()));
+        path
+    }
+}
+
+impl ExecutionCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::List(options) => options.run(client, screen).await,
+            Self::Logs(options) => options.run(client, screen).await,
+            Self::Show(execution) => {
+                let response = client.execute(&Request::get(execution.path(&[]))).await?;
+                screen.response(&response, sheet)
+            }
+            Self::Cancel(execution) => {
+                let response =
+                    client.execute(&Request::post(execution.path(&["cancel"])).with_fresh_key()?).await?;
+                screen.confirmation(&response, &format!("execution {} is being cancelled", execution.id))
+            }
+            Self::Priority { execution, priority } => {
+                let request = Request::patch(execution.path(&[])).with_fresh_key()?;
+                let response = client.execute(&request.json(&ExecutionChange { priority })?).await?;
+                screen.confirmation(
+                    &response,
+                    &format!("execution {} has priority {priority} now", execution.id),
+                )
+            }
+            Self::Retry(options) => options.run(client, screen).await,
+            Self::DeadLetters(options) => options.run(client, screen).await,
+        }
+    }
+}
+
+impl ListOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let request = Request::get(["api", "executions", ""])
+            .query("task_id", find_any(self.task.as_ref(), client).await?)
+            .query("run_id", self.run)
+            .query("status", self.status.as_ref().map(value_name))
+            .query("from", self.from)
+            .query("to", self.to)
+            .query("limit", Some(self.limit))
+            .query("cursor", self.cursor.as_ref());
+        let response = client.execute(&request).await?;
+        screen.list(&response, table)
+    }
+}
+
+impl DeadLetterFilter {
+    async fn narrow(&self, client: &Client, request: Request) -> Result<Request, Failure> {
+        let task = find_any(self.task.as_ref(), client).await?;
+        let request = request.query("task_id", task).query("status", self.status.as_ref());
+        Ok(request.query("from", self.from).query("to", self.to))
+    }
+}
+
+impl DeadLettersOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let request = self
+            .filter
+            .narrow(client, Request::get(["api", "dead-letters", ""]))
+            .await?
+            .query("limit", Some(self.limit))
+            .query("cursor", self.cursor.as_ref());
+        let response = client.execute(&request).await?;
+        screen.list(&response, table)
+    }
+}
+
+impl RetryOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let Some(id) = self.id else { return self.retry_all(client, screen).await };
+        let request = Request::post(ExecutionName { id }.path(&["retry"])).with_fresh_key()?;
+        let request = request.query("force", self.force.then_some(true));
+        let response = client.execute(&request).await?;
+        screen.confirmation(&response, &format!("retrying execution {id}"))
+    }
+
+    /// Retries the dead letters page by page. Retried executions leave the list, and rejected ones stay.
+    async fn retry_all(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let mut retried = Vec::new();
+        let mut refused = Vec::new();
+        let mut cursor: Option<String> = None;
+        loop {
+            let request = self.filter.narrow(client, Request::post(["api", "dead-letters", "retry"])).await?;
+            let page: DeadLettersRetried<WithJson<NotRetried>> =
+                client.fetch(&request.query("cursor", cursor).with_fresh_key()?).await?;
+            retried.extend(page.retried);
+            refused.extend(page.refused);
+            cursor = page.next_cursor;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        match screen.output {
+            Output::Json => screen.line(&json!({ "retried": retried, "refused": refused }).to_string()),
+            Output::Table => screen.formatted(&all_retried(&retried, &refused)),
+        }
+    }
+}
+
+/// Summarizes the result of `retry --all`.
+fn all_retried(retried: &[String], refused: &[WithJson<NotRetried>]) -> String {
+    let executions = |count: usize| if count == 1 { "execution" } else { "executions" };
+    let mut output = match retried.len() {
+        0 if refused.is_empty() => return "no permanently failed executions\n".into(),
+        count => format!("retrying {count} {}\n", executions(count)),
+    };
+    if !refused.is_empty() {
+        let _ = writeln!(output, "{} {} cannot be retried:", refused.len(), executions(refused.len()));
+        for one in refused {
+            let _ = writeln!(output, "  {}: {}", one.execution_id, one.detail);
+        }
+    }
+    output
+}
+
+fn table(executions: &[Execution], zone: Zone) -> String {
+    if executions.is_empty() {
+        return "no executions\n".into();
+    }
+    let scheduled = format!("SCHEDULED ({})", zone.name());
+    let mut table =
+        Table::new(["ID", "TASK", "TRIGGER", "STATUS", &scheduled, ">LATE MS", ">ATTEMPT", "REASON"])
+            .narrowing(&[
+                Narrow::Below("REASON"),
+                Narrow::Hide("LATE"),
+                Narrow::Hide("ATTEMPT"),
+                Narrow::Hide("TRIGGER"),
+                Narrow::NoYear("SCHEDULED"),
+                Narrow::Below("ID"),
+            ]);
+    for execution in executions {
+        table.row([
+            execution.id.clone(),
+            shortened(&task_and_step(execution)),
+            execution.trigger.to_string(),
+            execution.status.to_string(),
+            short_time(&execution.scheduled_at, zone),
+            or_dash(&execution.lateness_ms),
+            execution.attempt.to_string(),
+            shortened(reason(execution)),
+        ]);
+    }
+    table.to_string()
+}
+
+fn task_and_step(execution: &Execution) -> String {
+    match execution.step {
+        Some(_) => format!("{}/{}", execution.task_label(), super::step_logs::label(execution)),
+        None => execution.task_label().to_owned(),
+    }
+}
+
+/// The reason for the status: the last attempt's error if it failed, else the recorded reason, else what it
+/// is waiting for.
+fn reason(execution: &Execution) -> &str {
+    let Execution { status, error, reason, waiting_for, .. } = execution;
+    let failed = *status == executions::Status::Failed || *status == executions::Status::TimedOut;
+    let candidates = if failed { [error, reason, waiting_for] } else { [reason, error, waiting_for] };
+    candidates.into_iter().flatten().find(|text| !text.is_empty()).map_or("", String::as_str)
+}
+
+fn sheet(execution: &Execution, zone: Zone) -> String {
+    let mut sheet = Sheet::default();
+    sheet.line("id", &execution.id);
+    sheet.line("task", or_empty(&execution.task_name));
+    sheet.line("task id", &execution.task_id);
+    sheet.line("run", &execution.run_id);
+    sheet.line("step", or_empty(&execution.step));
+    sheet.line("matrix", raw_text(execution.matrix.as_deref()));
+    sheet.line("host", or_empty(&execution.host));
+    sheet.line("parameters", raw_text(execution.parameters.as_deref()));
+    if execution.is_workflow {
+        sheet.line("steps", format!("see `escapement run show {}`", execution.id));
+    }
+    sheet.line("task version", execution.task_version.to_string());
+    sheet.line("tenant", &execution.tenant);
+    sheet.line("trigger", execution.trigger.as_str());
+    sheet.line("status", execution.status.as_str());
+    sheet.line("scheduled", exact_time(&execution.scheduled_at, zone));
+    sheet.line("fired", exact_time(&execution.fired_at, zone));
+    sheet.line("started", exact_time(&execution.started_at, zone));
+    sheet.line("finished", exact_time(&execution.finished_at, zone));
+    if let Some(lateness) = execution.lateness_ms {
+        sheet.line("late by", format!("{lateness} ms"));
+    }
+    if let Some(ahead) = execution.clock_ahead_ms {
+        sheet.line("leader's clock", format!("{ahead} ms ahead of most nodes' clocks"));
+    }
+    sheet.line("attempt", execution.attempt.to_string());
+    sheet.line("progress", json_text(&json!(execution.progress)));
+    sheet.line("priority", or_empty(&execution.priority));
+    sheet.line("wait reason", or_empty(&execution.waiting_for));
+    sheet.line("reason", or_empty(&execution.reason));
+    sheet.line("error", or_empty(&execution.error));
+    sheet.line("retry items", raw_text(execution.retry_items.as_deref()));
+    sheet.line("result", raw_text(execution.result.as_deref()));
+    sheet.line("log index", execution.log_index.to_string());
+    sheet.line("correlation id", &execution.correlation_id);
+    format!("{sheet}{}", attempts(&execution.attempts, zone))
+}
+
+/// Formats JSON that a program or worker wrote. It is shown unchanged if it exceeds the parser's limits.
+fn raw_text(raw: Option<&RawValue>) -> String {
+    let text = raw.map_or("null", RawValue::get);
+    serde_json::from_str(text).map_or_else(|_| text.to_owned(), |value| json_text(&value))
+}
+
+fn attempts(attempts: &[Attempt], zone: Zone) -> String {
+    if attempts.is_empty() {
+        return String::new();
+    }
+    let started = format!("STARTED ({})", zone.name());
+    let mut table =
+        Table::new([">ATTEMPT", "WORKER", &started, "FINISHED", "OUTCOME", ">CPU S", ">PEAK MIB", "ERROR"])
+            .narrowing(&[
+                Narrow::Below("ERROR"),
+                Narrow::NoYear("FINISHED"),
+                Narrow::NoYear("STARTED"),
+                Narrow::Hide("PEAK"),
+                Narrow::Hide("CPU"),
+                Narrow::Cut("WORKER"),
+            ]);
+    for attempt in attempts {
+        table.row([
+            attempt.number.to_string(),
+            attempt.worker.clone(),
+            short_time(&attempt.started_at, zone),
+            short_time(&attempt.finished_at, zone),
+            if attempt.is_unreachable { "unreachable".into() } else { or_dash(&attempt.outcome) },
+            or_dash(&attempt.cpu_seconds.map(Value::from)),
+            or_dash(&attempt.peak_memory_bytes.map(|bytes| bytes.div_ceil(1 << 20))),
+            shortened(&or_empty(&attempt.error)),
+        ]);
+    }
+    format!("\n{table}")
+}
+
+pub(crate) fn parse_execution(text: &str) -> Result<ExecutionId, String> {
+    text.parse().map_err(|_| "an execution's id is a UUID, as `escapement execution list` shows it".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono_tz::Tz;
+    use escapement_client::fixtures;
+
+    use super::*;
+
+    fn execution() -> Execution {
+        fixtures::execution(json!({
+            "id": "e1", "task_id": "t1", "trigger": "schedule", "status": "failed", "scheduled_at": "2026-03-01T00:00:00.000Z",
+            "lateness_ms": 4, "attempt": 2, "reason": "no attempt is left", "error": "HTTP 500", "attempts": [
+                {"number": 1, "worker": "node 1", "started_at": "2026-03-01T00:00:00.010Z", "finished_at": "2026-03-01T00:00:01.000Z",
+                 "outcome": "failed", "error": "HTTP 500", "cpu_seconds": 0.25, "peak_memory_bytes": 1_048_577}]
+        }))
+    }
+
+    #[test]
+    fn a_list_shows_how_late_and_why() {
+        let expected = "\
+ID  TASK  TRIGGER   STATUS  SCHEDULED (UTC)      LATE MS  ATTEMPT  REASON
+e1  t1    schedule  failed  2026-03-01 00:00:00        4        2  HTTP 500
+";
+        assert_eq!(table(&[execution()], Zone(Tz::UTC)), expected);
+    }
+
+    #[test]
+    fn a_sheet_ends_with_the_attempts() {
+        let sheet = sheet(&execution(), Zone(Tz::UTC));
+        assert!(sheet.contains("late by         4 ms\n"), "{sheet}");
+        assert!(
+            sheet.contains("\n\nATTEMPT  WORKER  STARTED (UTC)        FINISHED             OUTCOME  CPU S  PEAK MIB  ERROR\n"),
+            "{sheet}"
+        );
+        assert!(
+            sheet.ends_with("      1  node 1  2026-03-01 00:00:00  2026-03-01 00:00:01  failed    0.25         2  HTTP 500\n"),
+            "{sheet}"
+        );
+    }
+
+    #[test]
+    fn statuses_are_spelt_as_the_api_spells_them() {
+        assert_eq!(value_name(&Status::TimedOut), "timed_out");
+        assert_eq!(Status::value_variants().len(), 9);
+    }
+}

@@ -1,0 +1,9 @@
+//! Commands on executions, their output and their artifacts.
+
+pub(crate) mod artifact;
+pub(crate) mod execution;
+pub(crate) mod log_renderer;
+pub(crate) mod logs;
+pub(crate) mod overview;
+pub(crate) mod step_logs;
+pub(crate) mod text_style;

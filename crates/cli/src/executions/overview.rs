@@ -1,0 +1,159 @@
+//! `status`: an overview of failing destinations, running executions, recent failures and upcoming fires.
+
+use std::collections::BTreeSet;
+
+use escapement_client::client::{Client, Request};
+use escapement_client::colour::coloured;
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::response::WithJson;
+use escapement_client::screen::{Screen, note, short_time};
+use escapement_client::table::{Narrow, Table, shortened};
+use escapement_client::terminal::escaped;
+use escapement_client::zone::Zone;
+use escapement_responses::List;
+use escapement_responses::cluster::Cluster;
+use escapement_responses::executions::{Counts, Execution};
+use escapement_responses::received::Notification;
+use escapement_responses::tasks::task::UpcomingFire;
+use serde_json::json;
+
+use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
+
+/// Rows per section.
+const ROWS: u32 = 8;
+/// Number of upcoming fires searched for each task's next one.
+const FIRES: u32 = 500;
+
+/// Fetches and prints the overview.
+pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    let list = |path: &[&str]| Request::get(path).query("limit", Some(ROWS));
+    let cluster: WithJson<Cluster> = client.fetch(&Request::get(["api", "cluster", "status"])).await?;
+    let counts: WithJson<Counts> = client.fetch(&Request::get(["api", "executions", "status"])).await?;
+    let running = list(&["api", "executions", ""]).query("status", Some("running"));
+    let running: List<WithJson<Execution>> = client.fetch(&running).await?;
+    let failed: List<WithJson<Execution>> = client.fetch(&list(&["api", "dead-letters", ""])).await?;
+    let next = Request::get(["api", "scheduled-tasks", "upcoming"]).query("limit", Some(FIRES));
+    let next = first_of_each(client.fetch::<List<_>>(&next).await?.items);
+    if screen.style.is_terse {
+        let executions = running.items.iter().chain(&failed.items);
+        let named = executions.map(|execution| json!({ "id": execution.id, "name": execution.task_name }));
+        return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
+    }
+    let failing = fetch_failing_destinations(client).await?;
+    if screen.output == Output::Json {
+        let output = json!({
+            "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
+            "failing_destinations": failing,
+        });
+        return screen.line(&output.to_string());
+    }
+    cluster.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+    let parts = [
+        summary_line(&cluster, &counts),
+        failing_section(&failing, screen.zone),
+        table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
+        table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
+        upcoming(&next, screen.zone),
+    ];
+    let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    let page = parts.join("\n");
+    if screen.style.has_colours { screen.styled(&in_colours(&escaped(&page))) } else { screen.text(&page) }
+}
+
+/// The tenant's failing destinations; none if the caller may not read notifications or the node has none.
+async fn fetch_failing_destinations(client: &Client) -> Result<Vec<FailingDestination>, Failure> {
+    match client.fetch_all::<Notification>(&Request::get(["api", "notifications", ""])).await {
+        Ok(notifications) => Ok(notifications.iter().flat_map(failing_destinations).collect()),
+        Err(Failure::Refused(problem)) if matches!(problem.status, 403 | 404) => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Colours the titles, and the count of failures unless it is 0.
+fn in_colours(page: &str) -> String {
+    let lines = page.split_inclusive('\n');
+    lines.map(|line| if line.ends_with(" 0 failed\n") { line.to_owned() } else { coloured(line) }).collect()
+}
+
+/// The next fire of each task.
+fn first_of_each(fires: Vec<WithJson<UpcomingFire>>) -> Vec<WithJson<UpcomingFire>> {
+    let mut tasks = BTreeSet::new();
+    fires.into_iter().filter(|fire| tasks.insert(fire.task_id.clone())).take(ROWS as usize).collect()
+}
+
+fn summary_line(cluster: &Cluster, counts: &Counts) -> String {
+    let leader = match cluster.leader {
+        Some(leader) => format!("node {leader} of {} is the leader", cluster.nodes.len()),
+        None => "there is no leader".to_owned(),
+    };
+    let count = |status: &str| counts.counts.get(status).copied().unwrap_or(0);
+    let Counts { running, queue_depth, .. } = counts;
+    let succeeded = count("succeeded");
+    let failed = count("failed") + count("timed_out") + count("lost");
+    format!("{leader}; {running} running, {queue_depth} queued, {succeeded} succeeded, {failed} failed\n")
+}
+
+fn table(
+    title: &str,
+    executions: &[WithJson<Execution>],
+    zone: Zone,
+    time_header: &str,
+    time: fn(&Execution) -> &Option<String>,
+) -> String {
+    if executions.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(["TASK", time_header, "EXECUTION", "REASON"])
+        .narrowing(&[Narrow::Below("REASON"), Narrow::Hide("EXECUTION")]);
+    for execution in executions {
+        let why =
+            execution.error.as_deref().filter(|error| !error.is_empty()).or(execution.reason.as_deref());
+        table.row([
+            shortened(execution.task_label()),
+            short_time(time(execution), zone),
+            execution.id.clone(),
+            shortened(why.unwrap_or_default()),
+        ]);
+    }
+    format!("{title}\n{table}")
+}
+
+fn upcoming(fires: &[WithJson<UpcomingFire>], zone: Zone) -> String {
+    if fires.is_empty() {
+        return "nothing is due\n".into();
+    }
+    let mut table = Table::new(["TASK", "AT"]);
+    fires.iter().for_each(|fire| table.row([shortened(&fire.name), short_time(&fire.at, zone)]));
+    format!("upcoming fires ({})\n{table}", zone.name())
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono_tz::Tz;
+    use escapement_client::fixtures;
+
+    use super::*;
+
+    #[test]
+    fn a_failure_shows_its_reason() {
+        let failed = fixtures::execution(json!({
+            "task_name": "nightly", "id": "7", "finished_at": "2026-03-01T02:00:00Z", "error": "exit code 3",
+            "reason": "no attempt is left",
+        }));
+        let shown =
+            table("recent failures", &[failed], Zone(Tz::UTC), "ENDED", |execution| &execution.finished_at);
+        let expected = "recent failures\nTASK     ENDED                EXECUTION  REASON\nnightly  2026-03-01 02:00:00  7          exit code 3\n";
+        assert_eq!(shown, expected);
+        assert_eq!(table("running", &[], Zone(Tz::UTC), "SINCE", |execution| &execution.started_at), "");
+    }
+
+    #[test]
+    fn only_a_nonzero_failure_count_is_red() {
+        assert_eq!(in_colours("3 succeeded, 0 failed\n"), "3 succeeded, 0 failed\n");
+        assert_eq!(
+            in_colours("3 succeeded, 10 failed\n\nrecent failures\n").matches("\u{1b}[31m").count(),
+            1
+        );
+    }
+}

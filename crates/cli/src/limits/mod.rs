@@ -1,0 +1,5 @@
+//! Commands on pools, limits, circuit breakers, queues and quotas.
+
+pub(crate) mod breaker;
+pub(crate) mod concurrency;
+pub(crate) mod quota;

@@ -1,0 +1,285 @@
+//! Displays notifications, their incidents, destinations and undelivered messages.
+//!
+//! A node of an older release, or one that writes an older format, lists no incidents or destinations. Its
+//! failing tasks and its delivery error are shown instead.
+
+use escapement_client::screen::{or_empty, short_time};
+use escapement_client::table::{Narrow, Sheet, Table, shortened};
+use escapement_client::zone::Zone;
+use escapement_responses::notifications::{Destination, FailingTask, Incident, UndeliveredMessage};
+use escapement_responses::received::{ChannelFields, Notification};
+use serde::Serialize;
+
+/// A failing destination in the output of `status`.
+#[derive(Debug, Serialize)]
+pub(crate) struct FailingDestination {
+    notification: String,
+    destination: String,
+    since: String,
+    error: String,
+    undelivered: u64,
+}
+
+/// Describes a channel and its destination, unless that is a secret.
+pub(crate) fn describe(channel: &ChannelFields) -> String {
+    let ChannelFields { kind, to, url, program, queue, event } = channel;
+    let recipients = to.as_ref().map(|to| to.join(", "));
+    let destination = [&recipients, url, program, queue, event].into_iter().flatten().next();
+    match destination.filter(|destination| *destination != "***") {
+        Some(destination) => format!("{kind} {destination}"),
+        None => kind.clone(),
+    }
+}
+
+/// A dash if the last message was abandoned, so that a dead channel does not look active.
+fn last_sent(notification: &Notification, zone: Zone) -> String {
+    let accepted = notification.last_delivery.as_ref().filter(|delivery| delivery.error.is_none());
+    short_time(accepted.map(|delivery| &delivery.at), zone)
+}
+
+fn delivery_error(notification: &Notification) -> String {
+    or_empty(&notification.delayed.as_ref().map(|delayed| &delayed.error))
+}
+
+pub(crate) fn failing_destinations(notification: &Notification) -> Vec<FailingDestination> {
+    let listed = notification.destinations.iter().filter_map(|destination| {
+        let failing = destination.failing.as_ref()?;
+        Some(FailingDestination {
+            notification: notification.name.clone(),
+            destination: destination.label(),
+            since: failing.since.clone(),
+            error: failing.error.clone(),
+            undelivered: destination.undelivered,
+        })
+    });
+    let mut failing: Vec<FailingDestination> = listed.collect();
+    if failing.is_empty()
+        && let Some(delayed) = &notification.delayed
+    {
+        failing.push(FailingDestination {
+            notification: notification.name.clone(),
+            destination: notification.channel.kind.clone(),
+            since: delayed.since.clone(),
+            error: delayed.error.clone(),
+            undelivered: 0,
+        });
+    }
+    failing
+}
+
+/// The section of `status`; empty if no destination is failing.
+pub(crate) fn failing_section(failing: &[FailingDestination], zone: Zone) -> String {
+    let Some(first) = failing.first() else { return String::new() };
+    let mut table = Table::new(["NOTIFICATION", "DESTINATION", "SINCE", ">UNDELIVERED", "ERROR"])
+        .narrowing(&[Narrow::Below("ERROR"), Narrow::NoYear("SINCE"), Narrow::Cut("DESTINATION")]);
+    for one in failing {
+        table.row([
+            one.notification.clone(),
+            shortened(&one.destination),
+            short_time(&one.since, zone),
+            one.undelivered.to_string(),
+            shortened(&one.error),
+        ]);
+    }
+    format!("failing destinations\n{table}next: escapement notification show {}\n", first.notification)
+}
+
+pub(crate) fn undelivered_count(notification: &Notification) -> u64 {
+    notification.destinations.iter().map(|destination| destination.undelivered).sum()
+}
+
+pub(crate) fn table(notifications: &[Notification], zone: Zone) -> String {
+    if notifications.is_empty() {
+        return "no notifications; to be notified of failures, run `escapement notification put NAME --email ADDRESS`\n"
+            .into();
+    }
+    let sent = format!("LAST SENT ({})", zone.name());
+    let headers = ["NAME", "CHANNEL", ">INCIDENTS", "DESTINATIONS", ">UNDELIVERED", &sent, "DELIVERY ERROR"];
+    let mut table = Table::new(headers).narrowing(&[
+        Narrow::Below("DELIVERY ERROR"),
+        Narrow::NoYear("LAST SENT"),
+        Narrow::Cut("CHANNEL"),
+        Narrow::Hide("LAST SENT"),
+    ]);
+    for notification in notifications {
+        let destinations = match (failing_destinations(notification).len(), notification.destinations.len()) {
+            (0, _) => "ok".into(),
+            (_, 0) => "failing".into(),
+            (failing, all) => format!("{failing} of {all} failing"),
+        };
+        table.row([
+            notification.name.clone(),
+            shortened(&describe(&notification.channel)),
+            notification.incidents.len().max(notification.problems.len()).to_string(),
+            destinations,
+            undelivered_count(notification).to_string(),
+            last_sent(notification, zone),
+            delivery_error(notification),
+        ]);
+    }
+    table.to_string()
+}
+
+pub(crate) fn show(notification: &Notification, zone: Zone) -> String {
+    let name = &notification.name;
+    let mut sheet = Sheet::default();
+    sheet.line("name", name);
+    sheet.line("channel", describe(&notification.channel));
+    for (step, escalation) in (1..).zip(&notification.escalate) {
+        let line = format!("after {}: {}", escalation.after, describe(&escalation.channel));
+        sheet.line(&format!("step {step}"), line);
+    }
+    sheet.line("events", notification.events.join(", "));
+    sheet.line("tasks", notification.tasks.names.join(", "));
+    sheet.line("after failures", notification.after_failures.to_string());
+    sheet.line("remind every", &notification.remind_every);
+    sheet.line("late after", &notification.late_after);
+    sheet.line("calendars", notification.calendars.join(", "));
+    if let Some(is_quiet) = notification.in_quiet_hours.filter(|_| !notification.calendars.is_empty()) {
+        sheet.line("quiet hours", if is_quiet { "in effect: messages are held" } else { "not in effect" });
+    }
+    sheet.line("last sent", last_sent(notification, zone));
+    sheet.line("delivery error", delivery_error(notification));
+    let mut parts = vec![sheet.to_string()];
+    parts.push(match (&notification.incidents[..], &notification.problems[..]) {
+        ([], []) => "no open incidents\n".into(),
+        ([], problems) => failing_task_table(problems, zone),
+        (incidents, _) => incident_table(incidents, zone),
+    });
+    if !notification.destinations.is_empty() {
+        parts.push(destination_table(&notification.destinations, zone));
+    }
+    if undelivered_count(notification) > 0 {
+        parts.push(format!(
+            "list the undelivered messages: escapement notification undelivered {name}\n\
+             send them again: escapement notification resend {name}\n\
+             or discard them: escapement notification discard {name}\n"
+        ));
+    }
+    parts.join("\n")
+}
+
+/// Who acknowledged, and until when if it is a snooze.
+fn acknowledger(by: &str, until: Option<&String>, zone: Zone) -> String {
+    until.map_or_else(|| by.to_owned(), |until| format!("{by} until {}", short_time(until, zone)))
+}
+
+fn incident_table(incidents: &[Incident], zone: Zone) -> String {
+    let since = format!("SINCE ({})", zone.name());
+    let mut table = Table::new([">INCIDENT", "KIND", "SUBJECT", ">COUNT", &since, "STATE", "REASON"])
+        .narrowing(&[Narrow::Below("REASON"), Narrow::NoYear("SINCE"), Narrow::Cut("SUBJECT")]);
+    for incident in incidents {
+        let state = match (&incident.acknowledged_by, &incident.reported_at, incident.escalation_step) {
+            (Some(by), ..) => {
+                format!(
+                    "{} by {}",
+                    incident.state,
+                    acknowledger(by, incident.acknowledged_until.as_ref(), zone)
+                )
+            }
+            (None, None, _) => format!("{}, not reported", incident.state),
+            (None, Some(_), 0) => incident.state.to_string(),
+            (None, Some(_), step) => format!("{}, at step {step}", incident.state),
+        };
+        table.row([
+            incident.number.to_string(),
+            incident.kind.to_string(),
+            incident.subject.clone(),
+            incident.count.to_string(),
+            short_time(&incident.since, zone),
+            state,
+            incident.reason.clone(),
+        ]);
+    }
+    table.to_string()
+}
+
+fn failing_task_table(problems: &[FailingTask], zone: Zone) -> String {
+    let mut table =
+        Table::new(["FAILING TASK", ">FAILURES", &format!("SINCE ({})", zone.name()), "ACKNOWLEDGED BY"])
+            .narrowing(&[Narrow::NoYear("SINCE"), Narrow::Cut("FAILING")]);
+    for problem in problems {
+        table.row([
+            problem.task_name.as_ref().unwrap_or(&problem.task_id).clone(),
+            problem.failures.to_string(),
+            short_time(&problem.since, zone),
+            or_empty(
+                &problem
+                    .acknowledged_by
+                    .as_ref()
+                    .map(|by| acknowledger(by, problem.acknowledged_until.as_ref(), zone)),
+            ),
+        ]);
+    }
+    table.to_string()
+}
+
+fn destination_table(destinations: &[Destination], zone: Zone) -> String {
+    let mut table = Table::new(["DESTINATION", "STATE", ">WAITING", ">UNDELIVERED", ">DROPPED", "ERROR"])
+        .narrowing(&[Narrow::Below("ERROR"), Narrow::Cut("DESTINATION")]);
+    for destination in destinations {
+        let failing = destination.failing.as_ref();
+        table.row([
+            destination.label(),
+            failing
+                .map_or_else(|| "ok".into(), |one| format!("failing since {}", short_time(&one.since, zone))),
+            destination.waiting.to_string(),
+            destination.undelivered.to_string(),
+            destination.dropped.to_string(),
+            or_empty(&failing.map(|one| &one.error)),
+        ]);
+    }
+    table.to_string()
+}
+
+pub(crate) fn undelivered_table(messages: &[UndeliveredMessage], zone: Zone) -> String {
+    if messages.is_empty() {
+        return "no undelivered messages\n".into();
+    }
+    let abandoned = format!("ABANDONED ({})", zone.name());
+    let mut table = Table::new([">NUMBER", "DESTINATION", "MESSAGE", &abandoned, "ERROR"]).narrowing(&[
+        Narrow::Below("ERROR"),
+        Narrow::NoYear("ABANDONED"),
+        Narrow::Cut("MESSAGE"),
+    ]);
+    for message in messages {
+        table.row([
+            message.number.to_string(),
+            message.destination.label(),
+            shortened(&message.title),
+            short_time(&message.abandoned_at, zone),
+            message.error.clone(),
+        ]);
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono_tz::Tz;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_response_without_incidents_or_destinations_still_shows_what_is_failing() {
+        let at = "2026-03-01T02:00:00Z";
+        let older = json!({
+            "name": "ops", "events": [], "tasks": { "names": [], "labels": {} }, "after_failures": 1,
+            "remind_every": "1d", "late_after": "1m", "calendars": [], "channel": { "type": "slack", "url": "***" },
+            "escalate": [], "version": 1, "updated_at": at, "updated_by": "ada", "last_told": null,
+            "delayed": { "since": at, "error": "status 503" },
+            "problems": [{ "task_id": "7", "task_name": "nightly", "failures": 2, "since": at }],
+        });
+        let older: Notification = serde_json::from_value(older).expect("readable");
+        let zone = Zone(Tz::UTC);
+        let expected = "failing destinations\n\
+            NOTIFICATION  DESTINATION  SINCE                UNDELIVERED  ERROR\n\
+            ops           slack        2026-03-01 02:00:00            0  status 503\n\
+            next: escapement notification show ops\n";
+        assert_eq!(failing_section(&failing_destinations(&older), zone), expected);
+        assert!(show(&older, zone).contains("\nnightly "));
+        let listed = table(&[older], zone);
+        assert!(listed.contains(" 1  failing "), "{listed}");
+    }
+}

@@ -1,0 +1,4 @@
+//! Statistics and reports.
+
+pub(crate) mod report;
+pub(crate) mod statistics;

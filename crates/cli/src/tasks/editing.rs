@@ -1,0 +1,101 @@
+//! `task edit`: edits a definition in the user's editor.
+//!
+//! Invariant: the edited file is deleted only after the node has accepted it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::response::{ApiResponse, WithJson};
+use escapement_client::system;
+use escapement_domain::identifier::TaskId;
+use escapement_responses::received::Task;
+use serde_json::Value;
+
+use super::task::ResolvedTask;
+use crate::tasks::files::export::editable;
+use crate::tasks::files::manifest::{parse, to_yaml};
+
+/// Opens a task in the editor and saves the result. Returns `None` if nothing changed.
+pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<ApiResponse>, Failure> {
+    let present: WithJson<Task> = client.fetch(&Request::get(task.path(&[]))).await?;
+    let names = predecessors(client, &present).await;
+    let before = to_yaml(&editable(client, &present.json, &names).await)?;
+    let file = std::env::temp_dir().join(format!("escapement-{}.yaml", system::fresh_id()));
+    fs::write(&file, &before).map_err(|error| Failure::file("write", &file, &error))?;
+    open(&file)?;
+    let after = fs::read_to_string(&file).map_err(|error| Failure::file("read", &file, &error))?;
+    if after == before || after.trim().is_empty() {
+        remove(&file);
+        return Ok(None);
+    }
+    let with_file_hint = |failure: Failure| {
+        let advice = format!(
+            "your changes are saved in {0}: correct them, then run `escapement apply -f {0}`",
+            file.display()
+        );
+        Failure::stopped(failure).advise(advice)
+    };
+    let manifests = parse(&file.display().to_string(), None, &after).map_err(with_file_hint)?;
+    let [changed] = &manifests[..] else {
+        return Err(with_file_hint(Failure::stopped("one task is expected")));
+    };
+    let version = format!("\"{}\"", present.version);
+    let body = with_ids(changed.task.clone(), &names).to_string();
+    let request = Request::put(task.path(&[])).header("if-match", &version)?.body(body);
+    let response = client.execute(&request).await.map_err(with_file_hint)?;
+    remove(&file);
+    Ok(Some(response))
+}
+
+/// The names of a task's predecessors by id, for those whose name is unambiguous.
+async fn predecessors<'a>(client: &Client, task: &'a Task) -> BTreeMap<&'a str, Value> {
+    let mut names = BTreeMap::new();
+    for id in &task.definition.trigger.tasks {
+        if let Some(name) = unique_name(client, id).await {
+            names.insert(id.as_str(), name.into());
+        }
+    }
+    names
+}
+
+async fn unique_name(client: &Client, id: &str) -> Option<String> {
+    let task: Task = client.fetch(&Request::get(["api", "scheduled-tasks", id])).await.ok()?;
+    // A name that looks like an id would be parsed as one.
+    let name = Some(task.definition.name).filter(|name| name.parse::<TaskId>().is_err())?;
+    client.execute(&Request::get(["api", "scheduled-tasks", "by-name", &name])).await.ok()?;
+    Some(name)
+}
+
+/// Replaces the displayed names with their ids, because names may have changed since and older nodes accept
+/// only ids.
+fn with_ids(mut task: Value, names: &BTreeMap<&str, Value>) -> Value {
+    for named in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some((id, _)) = names.iter().find(|(_, name)| **name == *named) {
+            *named = Value::from(*id);
+        }
+    }
+    task
+}
+
+/// Opens a file in the user's editor and waits until it exits.
+fn open(file: &Path) -> Result<(), Failure> {
+    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+    let editor = variable("VISUAL").or_else(|| variable("EDITOR")).unwrap_or_else(|| "vi".into());
+    // The editor command may include options.
+    let line = format!("{editor} \"$1\"");
+    let closed = Command::new("/bin/sh").args(["-c", &line, "sh"]).arg(file).status();
+    match closed {
+        Ok(status) if status.success() => Ok(()),
+        _ => Err(Failure::stopped(format!("the editor `{editor}` failed"))
+            .advise("set EDITOR to a working editor")),
+    }
+}
+
+fn remove(file: &Path) {
+    // Best effort: the system cleans up its temporary directory.
+    let _ = fs::remove_file(file);
+}

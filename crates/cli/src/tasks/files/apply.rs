@@ -1,0 +1,553 @@
+//! `apply`: makes tasks and settings match their definitions in files, by name.
+//!
+//! The node validates each task and plans its change, then applies all changes atomically. If it cannot,
+//! tasks are created or replaced one by one, predecessors first, and repeating the command after a failure
+//! completes the rest. Unchanged tasks are not written. Settings are written before the tasks and deleted after
+//! them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::problem::Problem;
+use escapement_client::response::WithJson;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_documents::tasks::SKIPPED_STEP_WARNING;
+use escapement_domain::identifier::TaskId;
+use escapement_responses::OpenEnum;
+use escapement_responses::received::Task;
+use escapement_responses::tasks::task::{self, TaskPlan};
+use serde_json::{Value, json};
+
+use super::apply_order::sort_by_dependency;
+use super::apply_report::{note_kept_pauses, note_unchecked, print_changes};
+use super::apply_settings::{FieldChange, SettingsPlan};
+use super::export_portability::{depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors};
+use super::manifest::{Definitions, Manifest, read_all};
+use super::setting::{Setting, SettingKind};
+
+/// The largest request body that a node accepts.
+const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Timeout for the atomic request.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The reason given when the changes exceed the limits of one atomic request.
+const TOO_LARGE: &str = "they are too many or too large for one request";
+
+const EXAMPLES: &str = "Examples:
+  escapement apply -f tasks.yaml --dry-run     show what would change
+  escapement apply -f tasks/                   every .yaml, .toml and .json file, recursively
+  escapement export --label team=qa > tasks.yaml
+  escapement apply -f tasks.yaml --prune team=qa
+  escapement apply -f cluster.yaml --dry-run --check     exit with 1 if the cluster differs
+
+A file holds tasks in the API's format. Several tasks can be YAML documents, a list, or a list under `tasks`:
+  name: nightly
+  trigger: {type: cron, expression: \"0 2 * * *\", timezone: Europe/Berlin}
+  action: {type: http, method: POST, url: https://runner.example/suites/7}
+A task that runs after others names them: trigger: {type: after, tasks: [nightly]}.
+Beside `tasks`, a file can have the lists `calendars`, `pools`, `limits`, `notifications`, `alerts` and `hooks`, as `export --all` writes them.
+
+With --prune, tasks that have the label and are in none of the files are deleted. Input without any task is rejected unless --allow-empty is given.
+Changes to tasks are applied atomically. If that is not possible, for example with more than 512 changes, the command says so.";
+
+/// Create, update and delete tasks and settings to match their definitions in files
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct ApplyCommand {
+    /// A file or directory with definitions; - for standard input
+    #[arg(short, long, value_name = "FILE|DIR", required = true)]
+    file: Vec<PathBuf>,
+    #[command(flatten)]
+    options: ApplyOptions,
+    #[command(flatten)]
+    pruning: PruneOptions,
+    /// With --dry-run, exit with 1 if anything would change
+    #[arg(long, requires = "dry_run")]
+    check: bool,
+}
+
+#[derive(Debug, Args)]
+struct PruneOptions {
+    /// Delete the calendars, pools, limits, notifications, alert rules and hooks that are not in the input
+    #[arg(long)]
+    prune_settings: bool,
+    /// Let --prune or --prune-settings delete everything that it covers if the input has none of it
+    #[arg(long)]
+    allow_empty: bool,
+}
+
+/// How tasks are applied.
+#[derive(Debug, Args)]
+struct ApplyOptions {
+    /// Show what would change without changing it
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete tasks that have this label and are not in the input
+    #[arg(long, value_name = "NAME=VALUE")]
+    prune: Option<String>,
+}
+
+/// Everything that one `apply` changes.
+pub(crate) struct Plan {
+    /// The tasks in the input, predecessors first.
+    pub(crate) tasks: Vec<PlannedChange>,
+    /// The ids and names of the tasks to delete.
+    pub(crate) deleted_tasks: Vec<(String, String)>,
+    pub(crate) settings: SettingsPlan,
+}
+
+/// The planned change for one task.
+pub(crate) struct PlannedChange {
+    pub(crate) manifest: Manifest,
+    pub(crate) change: Change,
+    /// Whether the task is paused in the cluster and stays so, because its definition has no `state`.
+    pub(crate) keeps_pause: bool,
+}
+
+pub(crate) enum Change {
+    Create,
+    /// These fields differ.
+    Replace(Vec<FieldChange>),
+    None,
+}
+
+impl ApplyCommand {
+    pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let input = read_all(&self.file)?;
+        let PruneOptions { prune_settings, allow_empty } = self.pruning;
+        // Empty input usually means a failed generator or a wrong directory.
+        if let Some(label) = &self.options.prune
+            && input.tasks.is_empty()
+            && !allow_empty
+        {
+            let message = format!(
+                "nothing was changed: the input contains no task, so --prune would delete every task with the label {label}"
+            );
+            return Err(
+                Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
+            );
+        }
+        if prune_settings && !input.lists_settings && !allow_empty {
+            let message = "nothing was changed: the input contains no list of settings, so --prune-settings would \
+                           delete every calendar, pool, limit, notification, alert rule and hook";
+            return Err(
+                Failure::stopped(message).advise("check the input, or add --allow-empty to delete them all")
+            );
+        }
+        if input.tasks.is_empty() && input.settings.is_empty() {
+            note("note: the input contains no tasks and no settings");
+        }
+        let outcome = apply_all(input, &self.options, prune_settings, client, screen).await;
+        if self.check && outcome.is_err() {
+            note("the check did not finish: it is unknown whether the cluster matches the files");
+        }
+        match outcome? {
+            1 if self.check => Err(drift("1 difference")),
+            count @ 2.. if self.check => Err(drift(&format!("{count} differences"))),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn drift(differences: &str) -> Failure {
+    Failure::stopped(format!("the cluster does not match the files: {differences}"))
+        .advise("apply the files, or update them with `escapement export`")
+}
+
+/// Applies the tasks and notifications that an importer made of `source`.
+pub(crate) async fn apply_imported(
+    source: &str,
+    tasks: Vec<Value>,
+    notifications: Vec<Value>,
+    dry_run: bool,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let manifest = |task: Value| Manifest {
+        source: source.to_owned(),
+        name: task["name"].as_str().unwrap_or_default().to_owned(),
+        task,
+    };
+    let setting = |item| Setting::new(SettingKind::Notification, source.to_owned(), item);
+    let input = Definitions {
+        tasks: tasks.into_iter().map(manifest).collect(),
+        lists_settings: !notifications.is_empty(),
+        settings: notifications.into_iter().map(setting).collect::<Result<_, _>>()?,
+    };
+    apply_all(input, &ApplyOptions { dry_run, prune: None }, false, client, screen).await.map(drop)
+}
+
+/// Makes the cluster match the input, and returns the number of differences.
+async fn apply_all(
+    input: Definitions,
+    options: &ApplyOptions,
+    prunes_settings: bool,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<usize, Failure> {
+    let mut known = TaskIdCache { client, ids: BTreeMap::new() };
+    let plan = plan_all(input, options, prunes_settings, &mut known).await?;
+    let Plan { tasks, deleted_tasks, settings } = &plan;
+    let changes = tasks.iter().filter(|step| !matches!(step.change, Change::None));
+    let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
+    let writes = settings.writes().count();
+    let differences = changes.len() + deleted_tasks.len() + writes + settings.deletions.len();
+    let mut obstacle = None;
+    // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
+    if options.dry_run || writes > 0 {
+        let tasks = changes.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
+        obstacle = apply_atomically(tasks, &changes, deleted_tasks, Stage::DryRun, client).await?;
+    }
+    if !options.dry_run {
+        settings.write(client).await?;
+        let tasks = changes.iter().map(|manifest| manifest.task.clone()).collect();
+        let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
+        obstacle = apply_atomically(tasks, &changes, deleted_tasks, stage, client).await?;
+    }
+    print_changes(&plan, options.dry_run, screen)?;
+    note_kept_pauses(tasks);
+    if options.dry_run {
+        note_unchecked(settings);
+    }
+    if let Some(obstacle) = obstacle {
+        let verb = if options.dry_run { "would be" } else { "are" };
+        note(&format!("the changes {verb} made in several steps: {obstacle}"));
+    }
+    if !options.dry_run {
+        if obstacle.is_some() {
+            apply_singly(changes, &mut known).await?;
+            delete(deleted_tasks.clone(), client).await?;
+        }
+        settings.delete(client).await?;
+    }
+    Ok(differences)
+}
+
+/// Validates the input and compares it with the cluster.
+async fn plan_all(
+    input: Definitions,
+    options: &ApplyOptions,
+    prunes_settings: bool,
+    known: &mut TaskIdCache<'_>,
+) -> Result<Plan, Failure> {
+    let client = known.client;
+    let mut settings = SettingsPlan::new(&input, prunes_settings, client).await?;
+    let mut manifests = input.tasks;
+    for Manifest { source, name, task } in
+        manifests.iter_mut().filter(|found| depends_on_cluster(&found.task))
+    {
+        // Planning reports a task that cannot be looked up.
+        let stored = match present(client, name).await {
+            Err(Failure::Refused(problem)) if problem.status < 500 => continue,
+            stored => stored?.map(|task| task.json),
+        };
+        if fit_to_cluster(task, stored.as_ref()) && stored.is_none() {
+            note(&visible(&format!(
+                "note: {source}: `{name}` has finished, so it gets a manual trigger; remove `state: finished` to schedule it"
+            )));
+        }
+    }
+    let (tasks, errors) = plan(sort_by_dependency(manifests)?, &settings, known).await?;
+    settings.errors.extend(errors);
+    reject(&settings.errors)?;
+    let deleted_tasks = match &options.prune {
+        Some(label) => {
+            to_prune(label, &tasks.iter().map(|step| &*step.manifest.name).collect(), client).await?
+        }
+        None => Vec::new(),
+    };
+    settings.check_tasks(&tasks, &deleted_tasks, client).await?;
+    reject(&settings.errors)?;
+    Ok(Plan { tasks, deleted_tasks, settings })
+}
+
+fn reject(errors: &[String]) -> Result<(), Failure> {
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<String> = errors.iter().flat_map(|error| error.split('\n')).map(visible).collect();
+    Err(Failure::stopped(format!("nothing was changed:\n{}", lines.join("\n")))
+        .advise("fix the errors above"))
+}
+
+/// Writes tasks one by one.
+async fn apply_singly(changes: Vec<&Manifest>, known: &mut TaskIdCache<'_>) -> Result<(), Failure> {
+    let client = known.client;
+    for (done, manifest) in changes.into_iter().enumerate() {
+        let task = known
+            .with_ids(&manifest.task)
+            .await?
+            .ok_or_else(|| Failure::stopped("a predecessor task no longer exists"))?;
+        let request =
+            Request::put(["api", "scheduled-tasks", "by-name", &manifest.name]).body(task.to_string());
+        client.execute(&request).await.inspect_err(|_| {
+            note(&format!(
+                "{done} tasks were changed before `{}`; run the same command again to apply the rest",
+                visible(&manifest.name)
+            ));
+        })?;
+        known.ids.remove(&manifest.name);
+    }
+    Ok(())
+}
+
+/// When the atomic request is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    DryRun,
+    /// Before any other change.
+    First,
+    AfterSettings,
+}
+
+/// Applies all changes atomically, or validates them in a dry run. Returns the reason if the node cannot
+/// apply them atomically. `tasks` has the definition to send for each change.
+async fn apply_atomically(
+    tasks: Vec<Value>,
+    changes: &[&Manifest],
+    to_prune: &[(String, String)],
+    stage: Stage,
+    client: &Client,
+) -> Result<Option<&'static str>, Failure> {
+    if changes.is_empty() && to_prune.is_empty() {
+        return Ok(None);
+    }
+    let is_dry = stage == Stage::DryRun;
+    let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
+    let body = json!({ "tasks": tasks, "delete": ids }).to_string();
+    if body.len() > BODY_BYTES_MAX {
+        return Ok(Some(TOO_LARGE));
+    }
+    let request = Request::post(["api", "scheduled-tasks", "apply"]).query("dry_run", is_dry.then_some(true));
+    let problem = match client.execute(&request.with_fresh_key()?.timeout(APPLY_TIMEOUT).body(body)).await {
+        Ok(_) => return Ok(None),
+        Err(Failure::Refused(problem)) if problem.status < 500 => problem,
+        Err(failure) => return Err(failure),
+    };
+    if let Some(obstacle) = obstacle(&problem) {
+        return Ok(Some(obstacle));
+    }
+    let errors = problem.errors.iter().map(|error| {
+        let place = place(&error.pointer, changes, to_prune).unwrap_or_default();
+        visible(&format!("{place}{}", error.detail))
+    });
+    let output =
+        if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
+    let advice = problem.advice().filter(|_| problem.status != 422).unwrap_or("fix the errors above");
+    let outcome = if stage == Stage::AfterSettings {
+        "the settings were written, but no task was changed"
+    } else {
+        "nothing was changed"
+    };
+    Err(Failure::stopped(format!("{outcome}:\n{output}")).advise(advice))
+}
+
+/// Returns why the changes cannot be applied atomically, if the error concerns the atomic request and not the
+/// changes themselves.
+fn obstacle(problem: &Problem) -> Option<&'static str> {
+    match (problem.status, problem.code.as_str()) {
+        _ if !problem.errors.is_empty() => None,
+        (404 | 405, _) => Some("the node runs an older release"),
+        (409, "unprepared") => Some("the cluster still writes an older format"),
+        (413, _) | (422, "limit_reached") => Some(TOO_LARGE),
+        // A 403 for a single task names that task in `errors`.
+        (403, _) => Some("this token may not call apply_tasks"),
+        _ => None,
+    }
+}
+
+/// The file, task and field that a JSON pointer into the request refers to.
+fn place(pointer: &str, changes: &[&Manifest], to_prune: &[(String, String)]) -> Option<String> {
+    let mut steps = pointer.splitn(4, '/').skip(1);
+    let list = steps.next()?;
+    let number = steps.next()?.parse::<usize>().ok()?;
+    if list == "delete" {
+        return Some(format!("`{}` cannot be deleted: ", to_prune.get(number)?.1));
+    }
+    let Manifest { source, name, .. } = changes.get(number)?;
+    let field = steps.next().map_or_else(String::new, |field| format!("/{field}: "));
+    Some(format!("{source}: `{name}`: {field}"))
+}
+
+/// A cache of task ids by name.
+struct TaskIdCache<'a> {
+    client: &'a Client,
+    ids: BTreeMap<String, Option<String>>,
+}
+
+impl TaskIdCache<'_> {
+    /// The id of the task with this name, if it exists.
+    async fn id(&mut self, name: &str) -> Result<Option<String>, Failure> {
+        if name.parse::<TaskId>().is_ok() {
+            return Ok(Some(name.to_owned()));
+        }
+        if let Some(known) = self.ids.get(name) {
+            return Ok(known.clone());
+        }
+        let found = present(self.client, name).await?.map(|task| task.id.clone());
+        self.ids.insert(name.to_owned(), found.clone());
+        Ok(found)
+    }
+
+    /// Returns the task with its predecessors' names replaced by ids, or `None` if one does not exist.
+    async fn with_ids(&mut self, task: &Value) -> Result<Option<Value>, Failure> {
+        let mut ids = BTreeMap::new();
+        for name in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
+            let Some(id) = self.id(&name).await? else { return Ok(None) };
+            ids.insert(name, id);
+        }
+        let mut task = task.clone();
+        rename_predecessors(&mut task, |name| ids.get(name).cloned());
+        Ok(Some(task))
+    }
+}
+
+async fn present(client: &Client, name: &str) -> Result<Option<WithJson<Task>>, Failure> {
+    match client.execute(&Request::get(["api", "scheduled-tasks", "by-name", name])).await {
+        Ok(response) => response.parse().map(Some),
+        Err(Failure::Refused(problem)) if problem.status == 404 => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Has the node validate each task and plan its change. Also returns the validation errors.
+async fn plan(
+    manifests: Vec<Manifest>,
+    settings: &SettingsPlan,
+    known: &mut TaskIdCache<'_>,
+) -> Result<(Vec<PlannedChange>, Vec<String>), Failure> {
+    let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
+    let mut steps = Vec::with_capacity(manifests.len());
+    let mut errors = Vec::new();
+    let mut is_forbidden = false;
+    for manifest in manifests {
+        let Manifest { source, name, task } = &manifest;
+        let with_ids = known.with_ids(task).await?;
+        let follows_new = with_ids.is_none();
+        let checked = match with_ids {
+            Some(task) => task,
+            None => {
+                for other in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
+                    if !names.contains(&other) && known.id(&other).await?.is_none() {
+                        errors.push(format!(
+                            "{source}: `{name}` runs after `{other}`, which is neither in the input nor in the cluster"
+                        ));
+                    }
+                }
+                // Its predecessors do not exist yet, so only the rest of the task can be validated.
+                let mut task = task.clone();
+                task["trigger"] = json!({ "type": "manual" });
+                task.as_object_mut().map(|fields| fields.remove("inputs"));
+                task
+            }
+        };
+        let path = ["api", "scheduled-tasks", "by-name", name, "plan"];
+        match known.client.execute(&Request::post(path).idempotent().body(checked.to_string())).await {
+            Ok(response) => {
+                let mut planned: TaskPlan<Value> = response.parse()?;
+                // The node has seen only the substitute's trigger.
+                let drops_starts = follows_new && planned.task["overlap"] == "skip";
+                planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
+                planned
+                    .warnings
+                    .iter()
+                    .filter(|warning| !settings.resolves(task, warning))
+                    .for_each(|warning| note(&format!("warning: {source}: {}", visible(warning))));
+                let keeps_pause = task["state"].is_null() && planned.task["state"] == "paused";
+                let change = match planned.change {
+                    OpenEnum::Known(task::Change::Create) => Change::Create,
+                    OpenEnum::Known(task::Change::None) if !follows_new => Change::None,
+                    _ if follows_new => {
+                        // The substitute that was validated may equal the existing task.
+                        let mut planned = planned.task;
+                        planned["trigger"] = task["trigger"].clone();
+                        planned["inputs"] = task.get("inputs").cloned().unwrap_or_else(|| json!({}));
+                        Change::Replace(differences(known.client, name, &planned).await?)
+                    }
+                    _ => Change::Replace(differences(known.client, name, &planned.task).await?),
+                };
+                steps.push(PlannedChange { manifest, change, keeps_pause });
+            }
+            Err(Failure::Refused(problem)) if problem.status < 500 => {
+                is_forbidden |= problem.status == 403;
+                errors.push(format!("{source}: `{name}`: {}", problem.reason()));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    if is_forbidden {
+        let advice = "use a token that may write these tasks; --dry-run and --check need the same rights as a real run";
+        reject(&errors).map_err(|failure| failure.advise(advice))?;
+    }
+    Ok((steps, errors))
+}
+
+/// The fields in which the existing task differs from the planned one.
+async fn differences(client: &Client, name: &str, planned: &Value) -> Result<Vec<FieldChange>, Failure> {
+    let present = present(client, name).await?.map(|task| task.json).unwrap_or_default();
+    let fields = planned.as_object().into_iter().flatten();
+    let change = |(field, after): (&String, &Value)| FieldChange {
+        field: field.clone(),
+        before: present[field].clone(),
+        after: after.clone(),
+    };
+    Ok(fields.filter(|(field, value)| present[*field] != **value).map(change).collect())
+}
+
+/// The tasks with a label that are in none of the files.
+async fn to_prune(
+    label: &str,
+    names: &BTreeSet<&str>,
+    client: &Client,
+) -> Result<Vec<(String, String)>, Failure> {
+    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
+    let tasks: Vec<Task> = client.fetch_all(&request).await?;
+    let others = tasks.into_iter().filter(|task| !names.contains(task.definition.name.as_str()));
+    Ok(others.map(|task| (task.id, task.definition.name)).collect())
+}
+
+/// Deletes tasks, predecessors last.
+async fn delete(mut tasks: Vec<(String, String)>, client: &Client) -> Result<(), Failure> {
+    while !tasks.is_empty() {
+        let mut awaited = Vec::new();
+        let before = tasks.len();
+        let mut refusal = None;
+        for (id, name) in tasks {
+            match client.execute(&Request::delete(["api", "scheduled-tasks", &id]).with_fresh_key()?).await {
+                Ok(_) => {}
+                Err(Failure::Refused(problem)) if problem.code == "task_awaited" => {
+                    awaited.push((id, name));
+                    refusal = Some(Failure::Refused(problem));
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        if awaited.len() == before {
+            return refusal.map_or(Ok(()), Err);
+        }
+        tasks = awaited;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rejection_of_the_atomic_request_falls_back_to_single_changes() {
+        let falls_back = |status, body: &str| obstacle(&Problem::read(status, body)).is_some();
+        assert!(
+            falls_back(405, r#"{"code": "method_not_allowed"}"#),
+            "an older node treats `apply` as an id"
+        );
+        assert!(falls_back(422, r#"{"code": "limit_reached"}"#));
+        assert!(!falls_back(422, r#"{"code": "limit_reached", "errors": [{"pointer": "/tasks/0"}]}"#));
+        assert!(!falls_back(403, r#"{"code": "forbidden", "errors": [{"pointer": "/delete/0"}]}"#));
+        assert!(!falls_back(429, r#"{"code": "too_often"}"#));
+    }
+}

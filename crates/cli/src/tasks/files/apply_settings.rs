@@ -1,0 +1,291 @@
+//! Plans and writes the changes that `apply` makes to settings.
+//!
+//! Settings are written before the tasks that use them, and deleted after them. Each is a request of its own,
+//! so everything that can be checked is checked while planning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::note;
+use escapement_client::table::visible;
+use escapement_domain::collecting::CollectTree as _;
+use escapement_security::secrets_named;
+use serde_json::Value;
+
+use super::apply::{Change, PlannedChange};
+use super::manifest::{Definitions, Manifest};
+use super::setting::{Setting, SettingId, SettingKind};
+use super::setting_credentials::{hidden, keep_stored, masked_fields};
+use super::setting_hooks::compare_hook;
+
+/// A field of a setting or task that differs. A setting's credentials are masked.
+pub(crate) struct FieldChange {
+    pub(crate) field: String,
+    pub(crate) before: Value,
+    pub(crate) after: Value,
+}
+
+pub(crate) enum SettingChange {
+    Create,
+    Replace(Vec<FieldChange>),
+    None,
+}
+
+/// The planned changes to settings.
+#[derive(Default)]
+pub(crate) struct SettingsPlan {
+    /// The settings in the input, in the order in which they are written.
+    pub(crate) steps: Vec<(Setting, SettingChange)>,
+    /// The settings to delete, in order.
+    pub(crate) deletions: Vec<SettingId>,
+    /// Why the plan cannot be applied.
+    pub(crate) errors: Vec<String>,
+}
+
+impl SettingsPlan {
+    /// Compares the settings in the input with the tenant's. With `prunes`, all others are to be deleted.
+    pub(crate) async fn new(input: &Definitions, prunes: bool, client: &Client) -> Result<Self, Failure> {
+        let mut wanted: Vec<&Setting> = input.settings.iter().collect();
+        wanted.sort_by_key(|setting| setting.id.kind);
+        let mut kinds: BTreeSet<SettingKind> = wanted.iter().map(|setting| setting.id.kind).collect();
+        kinds.extend(wanted.iter().flat_map(|setting| references(&setting.body)).map(|id| id.kind));
+        let mut stored = BTreeMap::new();
+        for kind in SettingKind::ALL.into_iter().filter(|kind| prunes || kinds.contains(kind)) {
+            let settings = kind.fetch(client, "apply only tasks, without --prune-settings").await?;
+            stored.extend(settings.into_iter().map(|setting| (setting.id.clone(), setting)));
+        }
+        let listed: BTreeSet<&SettingId> = wanted.iter().map(|setting| &setting.id).collect();
+        let mut plan = Self::default();
+        for setting in wanted {
+            let place = format!("{}: {}", setting.source, setting.id);
+            match compare(setting, stored.get(&setting.id)) {
+                Ok(change) => plan.steps.push((setting.clone(), change)),
+                Err(errors) => plan.errors.extend(errors.iter().map(|error| format!("{place}: {error}"))),
+            }
+            for id in references(&setting.body).filter(|id| !listed.contains(id)) {
+                if prunes || !stored.contains_key(&id) {
+                    let reason = if prunes {
+                        "--prune-settings would delete"
+                    } else {
+                        "is neither in the input nor in the cluster"
+                    };
+                    plan.errors.push(format!("{place} uses {id}, which {reason}"));
+                }
+            }
+            if setting.id.limit_kind.as_deref() == Some("tenant") && !stored.contains_key(&setting.id) {
+                // The node rejects the name of another tenant, also in a read.
+                match client.execute(&Request::get(setting.id.path())).await {
+                    Err(Failure::Refused(problem)) if problem.status == 422 => {
+                        plan.errors.push(format!("{place}: {}", problem.reason()));
+                    }
+                    Ok(_) | Err(Failure::Refused(_)) => {}
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+        if prunes {
+            plan.deletions = stored.into_keys().rev().filter(|id| !listed.contains(id)).collect();
+        }
+        plan.warn_of_missing_secrets(client).await;
+        Ok(plan)
+    }
+
+    /// The settings that are created or replaced.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = &Setting> {
+        self.steps
+            .iter()
+            .filter(|(_, change)| !matches!(change, SettingChange::None))
+            .map(|(setting, _)| setting)
+    }
+
+    async fn warn_of_missing_secrets(&self, client: &Client) {
+        let kinds = [SettingKind::Notification, SettingKind::Hook];
+        let users = self.writes().filter(|setting| kinds.contains(&setting.id.kind));
+        let mut needed = BTreeSet::new();
+        for setting in users {
+            let text = setting.body.to_string();
+            needed.extend(secrets_named(&text).into_iter().map(|name| (&setting.id, name.to_owned())));
+        }
+        if needed.is_empty() {
+            return;
+        }
+        // For a caller who may not list secrets, the node rejects a channel that uses a missing one.
+        let Ok(secrets) = client.fetch_all::<Value>(&Request::get(["api", "secrets"])).await else { return };
+        for (id, name) in
+            needed.iter().filter(|(_, name)| !secrets.iter().any(|secret| secret["name"] == *name))
+        {
+            let verb = if id.kind == SettingKind::Hook { "accept deliveries" } else { "send" };
+            note(&visible(&format!(
+                "warning: {id} cannot {verb} until the secret `{name}` exists: run `escapement secret put {name}`"
+            )));
+        }
+    }
+
+    /// Adds an error for each task that would lose a calendar, pool or notification, or would not fit into a
+    /// pool. `deleted_tasks` holds ids and names.
+    pub(crate) async fn check_tasks(
+        &mut self,
+        steps: &[PlannedChange],
+        deleted_tasks: &[(String, String)],
+        client: &Client,
+    ) -> Result<(), Failure> {
+        let deleted: BTreeSet<&SettingId> = self.deletions.iter().collect();
+        let pools = self.writes().filter(|setting| setting.id.kind == SettingKind::Pool);
+        let capacities: BTreeMap<&str, Option<u64>> =
+            pools.map(|pool| (&*pool.id.name, pool.body["capacity"].as_u64())).collect_tree();
+        let mut errors = Vec::new();
+        let tasks: Vec<&Manifest> = steps.iter().map(|step| &step.manifest).collect();
+        // The node checks a share only when its task is written.
+        let written = steps.iter().filter(|step| !matches!(step.change, Change::None));
+        for Manifest { source, name, task } in written.map(|step| &step.manifest) {
+            for (pool, share) in task["resources"].as_object().into_iter().flatten() {
+                if let Some(Some(capacity)) = capacities.get(pool.as_str())
+                    && share.as_u64().is_some_and(|share| share > *capacity)
+                {
+                    errors.push(format!(
+                        "{source}: `{name}` needs {share} of pool `{pool}`, which has {capacity}"
+                    ));
+                }
+            }
+        }
+        let mut others: Vec<Value> = Vec::new();
+        if deleted.iter().any(|id| {
+            matches!(id.kind, SettingKind::Calendar | SettingKind::Pool | SettingKind::Notification)
+        }) {
+            let replaced: BTreeSet<&str> = tasks.iter().map(|manifest| &*manifest.name).collect();
+            let gone: BTreeSet<&str> = deleted_tasks.iter().map(|(id, _)| id.as_str()).collect();
+            let is_in =
+                |set: &BTreeSet<&str>, value: &Value| value.as_str().is_some_and(|text| set.contains(text));
+            others = client.fetch_all(&Request::get(["api", "scheduled-tasks", ""])).await?;
+            others.retain(|task| !is_in(&replaced, &task["name"]) && !is_in(&gone, &task["id"]));
+        }
+        let mut users = BTreeMap::new();
+        for task in tasks.iter().map(|manifest| &manifest.task).chain(&others) {
+            for id in references(task).chain(notified(task)).filter(|id| deleted.contains(id)) {
+                users.entry(id).or_insert_with(|| task["name"].as_str().unwrap_or_default());
+            }
+        }
+        errors.extend(
+            users
+                .iter()
+                .map(|(id, task)| format!("task `{task}` uses {id}, which --prune-settings would delete")),
+        );
+        self.errors.extend(errors);
+        Ok(())
+    }
+
+    /// A task without its references to settings that are not written yet, so that the node can check the rest.
+    pub(crate) fn without_pending(&self, task: &Value) -> Value {
+        let is_pending = |kind, name: &str| {
+            self.writes().any(|setting| setting.id.kind == kind && setting.id.name == name)
+        };
+        let mut task = task.clone();
+        if let Some(Value::Array(names)) = task.get_mut("calendars") {
+            names.retain(|name| !name.as_str().is_some_and(|name| is_pending(SettingKind::Calendar, name)));
+        }
+        if let Some(Value::Object(shares)) = task.get_mut("resources") {
+            shares.retain(|name, _| !is_pending(SettingKind::Pool, name));
+        }
+        task
+    }
+
+    /// Whether a warning about a task concerns a notification that is about to be created.
+    pub(crate) fn resolves(&self, task: &Value, warning: &str) -> bool {
+        let pointer =
+            warning.split_once(':').map(|(pointer, _)| pointer).filter(|at| at.starts_with("/notify/"));
+        let name = pointer.and_then(|pointer| task.pointer(pointer)?.as_str());
+        name.is_some_and(|name| {
+            self.writes().any(|setting| setting.id == SettingId::new(SettingKind::Notification, name))
+        })
+    }
+
+    /// Creates and replaces settings.
+    pub(crate) async fn write(&self, client: &Client) -> Result<(), Failure> {
+        for (done, Setting { source, id, body }) in self.writes().enumerate() {
+            let request = Request::put(id.path()).with_fresh_key()?.body(body.to_string());
+            let written: Value = client.fetch(&request).await.inspect_err(|_| {
+                note(&visible(&format!(
+                    "{source}: cannot write {id}; settings changed so far: {done}, tasks: 0"
+                )));
+            })?;
+            // The URL is a credential, and this output often ends up in the log of a pipeline.
+            if id.kind == SettingKind::Hook && written["version"] == 1 && written["deliveries"] == 0 {
+                note(&visible(&format!("note: `escapement hook show {}` prints the URL of {id}", id.name)));
+            }
+            for warning in written["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+                note(&visible(&format!("warning: {source}: {id}: {warning}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the settings that are not in the input.
+    pub(crate) async fn delete(&self, client: &Client) -> Result<(), Failure> {
+        for id in &self.deletions {
+            match client.execute(&Request::delete(id.path()).with_fresh_key()?).await {
+                Ok(_) => {}
+                Err(Failure::Refused(problem)) if problem.status == 404 => {}
+                Err(failure) => {
+                    note(&visible(&format!(
+                        "cannot delete {id}; run the same command again to delete the rest"
+                    )));
+                    return Err(failure);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The calendars and pools that a task or a notification needs.
+fn references(definition: &Value) -> impl Iterator<Item = SettingId> {
+    let calendars = definition["calendars"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let pools = definition["resources"].as_object().into_iter().flatten();
+    let calendars = calendars.map(|name| SettingId::new(SettingKind::Calendar, name));
+    calendars.chain(pools.map(|(name, _)| SettingId::new(SettingKind::Pool, name)))
+}
+
+/// The notifications that a task names.
+fn notified(task: &Value) -> impl Iterator<Item = SettingId> {
+    let names = task["notify"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    names.map(|name| SettingId::new(SettingKind::Notification, name))
+}
+
+/// The change that makes the stored setting match the wanted one, or why there is none.
+fn compare(setting: &Setting, stored: Option<&Setting>) -> Result<SettingChange, Vec<String>> {
+    let written = setting.normalized().map_err(|errors| {
+        let separator = |pointer: &str| if pointer.is_empty() { "" } else { ": " };
+        let lines = errors
+            .iter()
+            .map(|error| format!("{}{}{}", error.pointer, separator(&error.pointer), error.detail));
+        lines.collect::<Vec<_>>()
+    })?;
+    let shown: Value = stored.map(|stored| stored.definition().into()).unwrap_or_default();
+    if setting.id.kind == SettingKind::Hook {
+        return compare_hook(&written, stored.map(|_| &shown));
+    }
+    let mut wanted = written.clone();
+    let mut present = shown.clone();
+    keep_stored(&mut wanted, &mut present);
+    let missing = masked_fields(&wanted);
+    if !missing.is_empty() {
+        let advice = "`***` stands for a credential that this cluster does not have: write the value there, or \
+                      \"{{secrets.NAME}}\" after `escapement secret put NAME`";
+        return Err(missing.iter().map(|pointer| format!("{pointer}: {advice}")).collect());
+    }
+    if stored.is_none() {
+        return Ok(SettingChange::Create);
+    }
+    let before = hidden(shown);
+    let after = hidden(written);
+    let differing =
+        wanted.as_object().into_iter().flatten().filter(|(field, value)| present[*field] != **value);
+    let change = |(field, _): (&String, _)| FieldChange {
+        field: field.clone(),
+        before: before[field].clone(),
+        after: after[field].clone(),
+    };
+    let changes: Vec<FieldChange> = differing.map(change).collect();
+    Ok(if changes.is_empty() { SettingChange::None } else { SettingChange::Replace(changes) })
+}

@@ -1,0 +1,182 @@
+//! `export`: prints tasks and settings in the format that `apply` reads.
+//!
+//! Server-set fields and default values are omitted, and predecessors are referenced by name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_documents::tasks::{self, minimal_fields};
+use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::identifier::TaskId;
+use escapement_responses::tasks::task::TaskPlan;
+use escapement_security::secrets_named;
+use serde_json::{Value, json};
+
+use super::export_portability::{caveats, make_explicit, predecessors, rename_predecessors};
+use super::manifest::{print_lists, print_tasks};
+use super::setting::{Setting, SettingKind};
+use super::setting_credentials::masked_fields;
+
+/// Maximum task names in one note.
+const NAMES_SHOWN_MAX: usize = 5;
+
+const EXAMPLES: &str = "\
+Examples:
+  escapement export > tasks.yaml
+  escapement export --all > cluster.yaml       with calendars, pools, limits, notifications, alert rules and hooks
+  escapement export --label team=qa --output json
+  escapement apply -f tasks.yaml               on the same cluster, or on another one";
+
+/// Print tasks in the format that `apply` reads
+#[derive(Debug, Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) struct ExportCommand {
+    /// Only tasks with this label, such as team=qa
+    #[arg(long, value_name = "NAME=VALUE")]
+    label: Option<String>,
+    /// Only tasks whose name contains this text
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Also print all calendars, pools, limits, notifications, alert rules and hooks, without credentials
+    #[arg(long)]
+    all: bool,
+}
+
+impl ExportCommand {
+    pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let list = Request::get(["api", "scheduled-tasks", ""]);
+        let request = list.clone().query("label", self.label.as_ref()).query("search", self.search.as_ref());
+        let stored: Vec<Value> = client.fetch_all(&request).await?;
+        // A filter may hide a predecessor, or another task with the same name.
+        let is_filtered = self.label.is_some() || self.search.is_some();
+        let needs_others = is_filtered && stored.iter().any(|task| predecessors(task).next().is_some());
+        let unfiltered: Vec<Value> = if needs_others { client.fetch_all(&list).await? } else { Vec::new() };
+        let names = unique_names(if needs_others { &unfiltered } else { &stored });
+        let defaults = defaults(client).await;
+        let export = |task: &Value| {
+            let mut exported = definition(task, &names, &defaults);
+            make_explicit(&mut exported, task);
+            exported
+        };
+        let tasks: Vec<Value> = stored.iter().map(export).collect();
+        note_caveats(&stored, &names);
+        if !self.all {
+            return print_tasks(&tasks, screen);
+        }
+        let mut lists = Vec::new();
+        for kind in SettingKind::ALL {
+            let settings = kind.fetch(client, "omit --all to export only tasks").await?;
+            let items: Vec<Value> = settings.iter().map(Setting::exported).collect();
+            lists.push((kind.list(), items));
+        }
+        lists.push(("tasks", tasks));
+        note_credentials(lists.iter().flat_map(|(_, items)| items));
+        print_lists(&lists.iter().map(|(key, items)| (*key, &items[..])).collect::<Vec<_>>(), screen)
+    }
+}
+
+/// The names that identify a task, by its id.
+fn unique_names(tasks: &[Value]) -> BTreeMap<&str, Value> {
+    let mut ids: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, id) in tasks.iter().filter_map(|task| task["name"].as_str().zip(task["id"].as_str())) {
+        ids.entry(name).or_default().push(id);
+    }
+    // A name that looks like an id would be parsed as one.
+    let unique = ids.into_iter().filter(|(name, ids)| ids.len() == 1 && name.parse::<TaskId>().is_err());
+    unique.map(|(name, ids)| (ids[0], json!(name))).collect_tree()
+}
+
+/// Reports the tasks that would not be the same in another cluster.
+fn note_caveats(tasks: &[Value], names: &BTreeMap<&str, Value>) {
+    let mut affected: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    for task in tasks {
+        let name = task["name"].as_str().unwrap_or_default();
+        let duplicate =
+            (!seen.insert(name)).then_some("`apply` needs unique names, and several tasks have the same");
+        let by_id = predecessors(task).any(|id| !names.contains_key(id));
+        let by_id = by_id.then_some(
+            "a predecessor without a unique name is written as its id, which no other cluster knows",
+        );
+        for caveat in caveats(task).chain(duplicate).chain(by_id) {
+            affected.entry(caveat).or_default().insert(name);
+        }
+    }
+    for (caveat, tasks) in affected {
+        let mut listed = tasks.iter().take(NAMES_SHOWN_MAX).copied().collect::<Vec<_>>().join(", ");
+        if tasks.len() > NAMES_SHOWN_MAX {
+            listed += &format!(" and {} more", tasks.len() - NAMES_SHOWN_MAX);
+        }
+        note(&visible(&format!("note: {caveat}: {listed}")));
+    }
+}
+
+/// Reports the values that another cluster needs and that are not exported.
+fn note_credentials<'a>(definitions: impl Iterator<Item = &'a Value>) {
+    let mut secrets = BTreeSet::new();
+    for definition in definitions {
+        secrets.extend(secrets_named(&definition.to_string()).into_iter().map(str::to_owned));
+        if definition.get("verify").is_some() {
+            let secret =
+                if definition["secret"] == "***" { ", and needs its `secret` filled in" } else { "" };
+            let name = definition["name"].as_str().unwrap_or_default();
+            note(&visible(&format!("note: in another cluster, hook `{name}` gets a new URL{secret}")));
+        }
+        let masked = if definition.get("channel").is_some() { masked_fields(definition) } else { Vec::new() };
+        if !masked.is_empty() {
+            note(&visible(&format!(
+                "note: notification `{}` has `***` for a credential; fill it in for another cluster: {}",
+                definition["name"].as_str().unwrap_or_default(),
+                masked.join(", ")
+            )));
+        }
+    }
+    if !secrets.is_empty() {
+        let names = secrets.into_iter().collect::<Vec<_>>().join(", ");
+        note(&visible(&format!(
+            "note: secrets are not exported; another cluster needs `escapement secret put` for: {names}"
+        )));
+    }
+}
+
+/// A task for editing: without default values, and with ids replaced by `names`.
+pub(crate) async fn editable(client: &Client, task: &Value, names: &BTreeMap<&str, Value>) -> Value {
+    definition(task, names, &defaults(client).await)
+}
+
+/// A task's default values. The node may run another release, so it is asked first, but it responds only to
+/// callers who may create tasks.
+async fn defaults(client: &Client) -> Value {
+    let task = json!({ "name": "?", "trigger": { "type": "manual" }, "action": { "type": "builtin", "operation": "noop" } });
+    let path = ["api", "scheduled-tasks", "by-name", "?", "plan"];
+    let request = Request::post(path).idempotent().body(task.to_string());
+    client.fetch::<TaskPlan<Value>>(&request).await.map_or_else(|_| tasks::defaults(), |plan| plan.task)
+}
+
+/// The minimal definition of a task, with its predecessors referenced by name.
+fn definition(task: &Value, names: &BTreeMap<&str, Value>, defaults: &Value) -> Value {
+    let mut definition = minimal_fields(task, defaults).into();
+    rename_predecessors(&mut definition, |id| names.get(id)?.as_str().map(str::to_owned));
+    definition
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tasks::files::manifest::to_yaml;
+
+    #[test]
+    fn a_task_is_written_as_people_write_it() {
+        let defaults = json!({ "timeout": "5m", "labels": {}, "state": "active", "kind": "generic" });
+        let task = json!({ "id": "7", "version": 3, "timeout": "5m", "labels": { "team": "qa" }, "state": "active", "kind": "generic",
+                           "trigger": { "type": "after", "tasks": ["8", "9"] }, "name": "report", "action": { "type": "http" } });
+        let names = BTreeMap::from([("7", json!("report")), ("8", json!("nightly"))]);
+        let text = to_yaml(&definition(&task, &names, &defaults)).expect("a text");
+        let expected = "---\nname: report\ntrigger:\n  tasks:\n  - nightly\n  - \"9\"\n  type: after\naction:\n  type: http\nlabels:\n  team: qa\n";
+        assert_eq!(text, expected);
+    }
+}

@@ -1,0 +1,130 @@
+//! Translates the parts of a task that depend on its cluster: the ids of its predecessors, its creation time,
+//! and whether it has finished. `export` makes them explicit, and `apply` reverses that.
+
+use escapement_formats::json::escaped;
+use serde_json::{Value, json};
+
+/// Fields that only apply to a task that fires by itself.
+const SCHEDULE_FIELDS: [&str; 7] =
+    ["start_at", "end_at", "max_runs", "calendars", "jitter", "deadline", "inputs"];
+
+/// A task's predecessors, as they are written.
+pub(crate) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
+    task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs`, in `parameters` and in
+/// the conditions of steps.
+pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Option<String>) {
+    let mut prefixes = Vec::new();
+    for entry in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Value::String(old) = entry
+            && let Some(new) = rename(old)
+        {
+            prefixes.push((format!("/tasks/{}", escaped(old)), format!("/tasks/{}", escaped(&new))));
+            *old = new;
+        }
+    }
+    let renamed = |pointer: &str| {
+        prefixes.iter().find_map(|(old, new)| {
+            let rest = pointer.strip_prefix(old.as_str())?;
+            (rest.is_empty() || rest.starts_with('/')).then(|| format!("{new}{rest}"))
+        })
+    };
+    for (_, source) in task.get_mut("inputs").and_then(Value::as_object_mut).into_iter().flatten() {
+        if let Some(renamed) = source.as_str().and_then(renamed) {
+            *source = renamed.into();
+        }
+    }
+    let parameters = task.get_mut("parameters").and_then(Value::as_object_mut).into_iter().flatten();
+    for from in parameters.filter_map(|(_, parameter)| parameter.get_mut("from")) {
+        if let Some(renamed) = from.as_str().and_then(renamed) {
+            *from = renamed.into();
+        }
+    }
+    for place in ["/steps", "/action/steps"] {
+        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
+        for condition in steps.filter_map(|(_, step)| step.get_mut("if")?.as_object_mut()) {
+            let entries = std::mem::take(condition).into_iter();
+            condition.extend(entries.map(|(pointer, value)| (renamed(&pointer).unwrap_or(pointer), value)));
+        }
+    }
+}
+
+/// The field of a trigger that defaults to the task's creation time.
+fn origin_field(task: &Value) -> Option<&'static str> {
+    (task["trigger"]["type"] == "interval").then_some("anchor")
+}
+
+/// Adds to an exported definition what another cluster could not know about the stored task.
+pub(crate) fn make_explicit(definition: &mut Value, stored: &Value) {
+    if let Some(field) = origin_field(stored).filter(|field| stored["trigger"][*field].is_null()) {
+        definition["trigger"][field] = stored["created_at"].clone();
+    }
+    if stored["state"] == "finished" {
+        definition["state"] = json!("finished");
+    }
+}
+
+/// Whether [`fit_to_cluster`] could change a definition.
+pub(crate) fn depends_on_cluster(definition: &Value) -> bool {
+    definition["state"] == "finished"
+        || origin_field(definition).is_some_and(|field| !definition["trigger"][field].is_null())
+}
+
+/// Reverses [`make_explicit`], given the task of this name in the cluster. Returns whether the trigger was
+/// removed: a task that finished elsewhere must not fire again, but other tasks may still refer to it.
+pub(crate) fn fit_to_cluster(definition: &mut Value, stored: Option<&Value>) -> bool {
+    if let Some((stored, field)) = stored.zip(origin_field(definition))
+        && origin_field(stored) == Some(field)
+        && stored["trigger"][field].is_null()
+        && definition["trigger"][field] == stored["created_at"]
+        && let Some(trigger) = definition["trigger"].as_object_mut()
+    {
+        trigger.remove(field);
+    }
+    let is_manual = |task: &Value| task["trigger"]["type"] == "manual";
+    let loses_trigger = !is_manual(definition) && stored.is_none_or(is_manual);
+    let is_finished = definition["state"] == "finished";
+    let Some(fields) = definition.as_object_mut().filter(|_| is_finished) else { return false };
+    fields.remove("state");
+    if loses_trigger {
+        fields.retain(|name, _| !SCHEDULE_FIELDS.contains(&name.as_str()));
+        fields.insert("trigger".into(), json!({ "type": "manual" }));
+    }
+    loses_trigger
+}
+
+/// How a stored task would behave differently in another cluster.
+pub(crate) fn caveats(stored: &Value) -> impl Iterator<Item = &'static str> {
+    let fields = stored["trigger"]["expression"].as_str().unwrap_or_default().split([' ', ',']);
+    let is_spread = fields.into_iter().any(|field| field.starts_with('H'));
+    let is_counting = !stored["max_runs"].is_null() && stored["state"] != "finished";
+    [
+        (is_spread, "`H` depends on the task's id, so it selects other times in another cluster"),
+        (is_counting, "`max_runs` counts from zero in another cluster"),
+        (
+            !stored["paused_until"].is_null(),
+            "the end of a pause is not exported, so another cluster does not resume",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(applies, caveat)| applies.then_some(caveat))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_steps_of_a_pointer_are_renamed() {
+        let task = |name: &str, step: &str| {
+            json!({ "trigger": { "type": "after", "tasks": [name, "77"] },
+                    "parameters": { "p": { "from": format!("/tasks/{step}/status") } },
+                    "inputs": { "/a": format!("/tasks/{step}/result/7"), "/b": format!("/tasks/{step}"), "/c": "/tasks/77" } })
+        };
+        let mut renamed = task("7", "7");
+        rename_predecessors(&mut renamed, |id| (id == "7").then(|| "ci/build".to_owned()));
+        assert_eq!(renamed, task("ci/build", "ci~1build"));
+    }
+}

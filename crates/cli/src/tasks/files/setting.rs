@@ -1,0 +1,260 @@
+//! Settings in definition files: calendars, pools, limits, notifications, alert rules and hooks.
+//!
+//! A setting is written as the body of its `PUT` request, plus the name (and for a limit, the kind) that the
+//! request has in its path. It is validated here with the node's own readers, so that an invalid one is found
+//! before anything is changed.
+
+use std::fmt;
+
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_domain::limits::CAPACITY_MAX;
+use escapement_domain::words::Words as _;
+use escapement_formats::json::{self, ValidationError};
+use escapement_security::Permission;
+use escapement_service::alerts::input::{AlertLimit, alert, alert_name};
+use escapement_service::hooks::input::{hook, hook_name};
+use escapement_service::limits::gate_input;
+use escapement_service::notifications::input::{Escalation, TaskScope, notification, notification_name};
+use escapement_service::schedules::calendar_input::{CalendarDefinition, calendar, calendar_name};
+use serde_json::{Map, Value, json};
+
+use super::setting_credentials::hide_queries;
+
+/// Response fields that are state rather than definition.
+const STATE_FIELDS: [&str; 21] = [
+    "url",
+    "problem",
+    "deliveries",
+    "last_delivery_at",
+    "version",
+    "updated_at",
+    "updated_by",
+    "held",
+    "held_by",
+    "running",
+    "running_by",
+    "waiting",
+    "waiting_by",
+    "last_told",
+    "delayed",
+    "problems",
+    "incidents",
+    "destinations",
+    "in_quiet_hours",
+    "raised",
+    "warnings",
+];
+
+/// The kinds of settings. A setting refers only to kinds before its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SettingKind {
+    Calendar,
+    Pool,
+    Limit,
+    Notification,
+    Alert,
+    Hook,
+}
+
+impl SettingKind {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Calendar, Self::Pool, Self::Limit, Self::Notification, Self::Alert, Self::Hook];
+
+    /// The key of its list in a file, which is also its collection in the API.
+    pub(crate) fn list(self) -> &'static str {
+        match self {
+            Self::Calendar => "calendars",
+            Self::Pool => "pools",
+            Self::Limit => "limits",
+            Self::Notification => "notifications",
+            Self::Alert => "alerts",
+            Self::Hook => "hooks",
+        }
+    }
+
+    pub(crate) fn noun(self) -> &'static str {
+        self.list().trim_end_matches('s')
+    }
+
+    /// The permission to write and delete settings of this kind.
+    pub(crate) fn permission(self) -> Permission {
+        match self {
+            Self::Calendar => Permission::ManageCalendars,
+            Self::Pool | Self::Limit => Permission::ManageLimits,
+            Self::Notification | Self::Alert => Permission::ManageNotifications,
+            Self::Hook => Permission::ManageHooks,
+        }
+    }
+
+    /// Fetches the tenant's settings of this kind. `alternative` is advice for a limited API key, which may not.
+    pub(crate) async fn fetch(self, client: &Client, alternative: &str) -> Result<Vec<Setting>, Failure> {
+        let items: Vec<Value> = match client.fetch_all(&Request::get(["api", self.list()])).await {
+            Err(Failure::Refused(problem))
+                if problem.status == 403 && problem.detail.contains("is limited to") =>
+            {
+                return Err(Failure::stopped(problem.reason())
+                    .advise(format!("{alternative}, or use an API key without limits")));
+            }
+            // Nodes of earlier releases have no hooks.
+            Err(Failure::Refused(problem)) if problem.status == 404 && self == Self::Hook => Vec::new(),
+            items => items?,
+        };
+        items.into_iter().map(|item| Setting::new(self, "the node's response".into(), item)).collect()
+    }
+}
+
+/// Identifies a setting within a tenant.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SettingId {
+    pub(crate) kind: SettingKind,
+    /// For a limit: `label`, `queue` or `tenant`.
+    pub(crate) limit_kind: Option<String>,
+    pub(crate) name: String,
+}
+
+impl SettingId {
+    pub(crate) fn new(kind: SettingKind, name: &str) -> Self {
+        Self { kind, limit_kind: None, name: name.to_owned() }
+    }
+
+    /// Its path in the API.
+    pub(crate) fn path(&self) -> Vec<&str> {
+        ["api", self.kind.list()].into_iter().chain(self.limit_kind.as_deref()).chain([&*self.name]).collect()
+    }
+}
+
+impl fmt::Display for SettingId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let limit_kind = self.limit_kind.as_ref().map_or_else(String::new, |kind| format!("{kind} "));
+        write!(formatter, "{limit_kind}{} `{}`", self.kind.noun(), self.name)
+    }
+}
+
+/// A setting, from a file or from the node.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Setting {
+    /// The file that it is in.
+    pub(crate) source: String,
+    pub(crate) id: SettingId,
+    /// Its other fields, as an object.
+    pub(crate) body: Value,
+}
+
+impl Setting {
+    /// Reads an item of a list.
+    pub(crate) fn new(kind: SettingKind, source: String, item: Value) -> Result<Self, Failure> {
+        let noun = kind.noun();
+        let Value::Object(mut fields) = item else {
+            return Err(Failure::stopped(format!("{source}: each {noun} must be an object with a `name`")));
+        };
+        let mut take = |field: &str| match fields.remove(field) {
+            Some(Value::String(text)) => Ok(text),
+            _ => Err(Failure::stopped(format!("{source}: each {noun} needs a `{field}`, as a string"))),
+        };
+        let name = take("name")?;
+        let limit_kind = if kind == SettingKind::Limit { Some(take("kind")?) } else { None };
+        Ok(Self { source, id: SettingId { kind, limit_kind, name }, body: fields.into() })
+    }
+
+    /// Validates it, and returns its fields as the node would: normalized and with all defaults.
+    pub(crate) fn normalized(&self) -> Result<Value, Vec<ValidationError>> {
+        let name = &self.id.name;
+        let checked = match self.id.kind {
+            SettingKind::Calendar => calendar_name(name),
+            SettingKind::Pool => gate_input::pool(name).map(drop),
+            // Only the node knows the tenant's name.
+            SettingKind::Limit => {
+                gate_input::limit(self.id.limit_kind.as_deref().unwrap_or_default(), name, name).map(drop)
+            }
+            SettingKind::Notification => notification_name(name),
+            SettingKind::Alert => alert_name(name),
+            SettingKind::Hook => hook_name(name),
+        };
+        checked.map_err(|error| vec![error])?;
+        normalize(self.id.kind, &self.body)
+    }
+
+    /// The writable fields of a setting that the node returned.
+    pub(crate) fn definition(&self) -> Map<String, Value> {
+        let mut fields = self.body.as_object().cloned().unwrap_or_default();
+        // For calendars and pools, `tasks` is the number of tasks that use them.
+        fields.retain(|name, value| {
+            !(STATE_FIELDS.contains(&name.as_str()) || name == "tasks" && value.is_number())
+        });
+        if let Some(Value::Array(events)) = fields.get_mut("events") {
+            events.sort_by_key(ToString::to_string);
+        }
+        fields
+    }
+
+    /// A setting that the node returned, as an item of a list: without state, defaults and credentials.
+    pub(crate) fn exported(&self) -> Value {
+        let mut fields = self.definition();
+        let required = ["capacity", "max_concurrent", "channel", "figure", "limit", "verify", "event"];
+        let mut smallest = fields.clone();
+        smallest.retain(|name, _| required.contains(&name.as_str()));
+        let defaults = match self.id.kind {
+            // A calendar without days and windows is not valid.
+            SettingKind::Calendar => {
+                json!({ "description": "", "mode": "exclude", "days": [], "windows": [] })
+            }
+            kind => normalize(kind, &smallest.into()).unwrap_or_default(),
+        };
+        fields.retain(|name, value| {
+            !value.is_null() && (required.contains(&name.as_str()) || defaults[name] != *value)
+        });
+        if self.id.kind == SettingKind::Limit && fields.contains_key("rate") {
+            fields.retain(|name, value| name != "max_concurrent" || *value != CAPACITY_MAX);
+        }
+        if let Some(Value::Object(scope)) = fields.get_mut("tasks") {
+            scope.retain(|name, value| defaults["tasks"][name] != *value);
+        }
+        fields.insert("name".into(), json!(self.id.name));
+        fields.extend(self.id.limit_kind.iter().map(|kind| ("kind".to_owned(), json!(kind))));
+        let mut item = fields.into();
+        hide_queries(&mut item);
+        item
+    }
+}
+
+fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationError>> {
+    let text = body.to_string();
+    let node = json::parse(text.as_bytes())
+        .map_err(|error| vec![ValidationError { pointer: String::new(), detail: error.to_string() }])?;
+    Ok(match kind {
+        SettingKind::Calendar => json!(CalendarDefinition::from(calendar(node)?)),
+        SettingKind::Pool => json!({ "capacity": gate_input::capacity(node, "capacity", "a pool")? }),
+        SettingKind::Limit => {
+            json!(json::read::document(node, gate_input::LimitCapacity::read)?)
+        }
+        SettingKind::Notification => {
+            let input = notification(node)?;
+            let mut rule = input.rule;
+            rule.events.sort();
+            json!({
+                "events": rule.events,
+                "tasks": TaskScope::from(rule.tasks),
+                "after_failures": rule.after_failures,
+                "remind_every": rule.remind_every.to_string(),
+                "late_after": rule.late_after.to_string(),
+                "calendars": rule.calendars,
+                "channel": input.ways.channel,
+                "escalate": input.ways.escalate.into_iter().map(Escalation::from).collect::<Vec<_>>(),
+            })
+        }
+        SettingKind::Hook => json!(hook(node)?),
+        SettingKind::Alert => {
+            let rule = alert(node)?;
+            json!({
+                "figure": rule.figure.word(),
+                "limit": rule.limit.map(|value| AlertLimit { figure: rule.figure, value }.to_json()),
+                "spreads": rule.spreads,
+                "over": rule.over.to_string(),
+                "at_least": rule.at_least,
+                "tasks": TaskScope::from(rule.tasks),
+                "queue": rule.queue,
+            })
+        }
+    })
+}

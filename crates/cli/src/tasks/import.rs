@@ -1,0 +1,397 @@
+//! `import`: converts cron, systemd, Kubernetes and Dkron jobs to tasks, and prints or applies them.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap::{Args, Subcommand};
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::ConnectionOptions;
+use escapement_client::failure::Failure;
+use escapement_client::response::WithJson;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_client::{system, with_client};
+use escapement_documents::import::{
+    Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
+    convert_kubernetes, convert_kubernetes_to_containers, convert_systemd, validate_task,
+};
+use escapement_formats::text;
+use escapement_responses::received::Task;
+use serde_json::{Value, json};
+
+use crate::notifications::notification::parse_label;
+use crate::tasks::files::apply::apply_imported;
+use crate::tasks::files::manifest::print_document;
+
+const STANDARD_INPUT: &str = "-";
+/// The name of standard input in notes about a crontab.
+const PIPED_CRONTAB: &str = "crontab";
+const DOCUMENT_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+const CRONTAB_EXAMPLES: &str = "Examples:
+  crontab -l | escapement import crontab - > tasks.yaml      review it, then: escapement apply -f tasks.yaml
+  escapement import crontab /etc/crontab --apply
+  escapement import crontab /etc/cron.d --timezone Europe/Berlin --strict
+  escapement import crontab /etc --host web-1 --apply        the jobs run on the agent web-1
+  escapement import crontab /etc --host web-1 --offline 24h  and keep running for a day without the cluster
+  escapement import crontab /etc --prefix web1- --label host=web1     all of cron's files in /etc
+
+Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
+
+/// Import tasks from other schedulers
+#[derive(Debug, Subcommand)]
+pub enum ImportCommand {
+    /// Import crontabs, cron.d, the scripts in cron.daily and its siblings, or an anacrontab
+    #[command(after_long_help = CRONTAB_EXAMPLES)]
+    Crontab {
+        #[command(flatten)]
+        source: Source,
+        /// Each line has a user field, as in /etc/crontab; usually detected automatically
+        #[arg(long, group = "layout")]
+        system: bool,
+        /// No line has a user field
+        #[arg(long, group = "layout")]
+        no_system: bool,
+        /// The input is an anacrontab; detected if the file has that name
+        #[arg(long, group = "layout")]
+        anacron: bool,
+        /// Run the jobs on the agent with this name, which also goes before every task's name
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
+        /// With --host, how long the agent keeps to the schedules without the cluster, such as 24h
+        #[arg(long, value_name = "DURATION", requires = "host")]
+        offline: Option<String>,
+    },
+    /// Import systemd timers, with their services
+    Systemd(Source),
+    /// Import Kubernetes CronJobs from YAML
+    Kubernetes {
+        #[command(flatten)]
+        source: Source,
+        /// Produce container actions instead of `docker run` commands
+        #[arg(long)]
+        container: bool,
+    },
+    /// Import Dkron jobs, as returned by GET /v1/jobs
+    Dkron(Source),
+}
+
+/// The input, and what to do with it.
+#[derive(Debug, Args)]
+pub(crate) struct Source {
+    /// The files or directories to import; - for standard input, except for systemd
+    #[arg(value_name = "FILE", required = true)]
+    file: Vec<PathBuf>,
+    /// Time zone for schedules that specify none [default: this machine's]
+    #[arg(long, value_name = "ZONE")]
+    timezone: Option<String>,
+    /// Add this label to every task, such as host=web1; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
+    label: Vec<(String, String)>,
+    /// Put this text before every task's name, such as web1-
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// Fail without printing or changing any task if something cannot be converted
+    #[arg(long)]
+    strict: bool,
+    /// Create or update the tasks instead of printing them
+    #[arg(long)]
+    apply: bool,
+    /// With --apply, only show what would change
+    #[arg(long, requires = "apply")]
+    dry_run: bool,
+}
+
+impl ImportCommand {
+    fn source(&self) -> &Source {
+        match self {
+            Self::Crontab { source, .. }
+            | Self::Systemd(source)
+            | Self::Kubernetes { source, .. }
+            | Self::Dkron(source) => source,
+        }
+    }
+
+    /// The agent that runs the imported jobs.
+    fn host(&self) -> Option<&str> {
+        match self {
+            Self::Crontab { host, .. } => host.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// How long the agent runs the imported jobs without the cluster.
+    fn offline(&self) -> Option<&str> {
+        match self {
+            Self::Crontab { offline, .. } => offline.as_deref(),
+            _ => None,
+        }
+    }
+
+    fn format(&self) -> &'static str {
+        match self {
+            Self::Crontab { .. } => "crontab",
+            Self::Systemd(_) => "systemd",
+            Self::Kubernetes { .. } => "kubernetes",
+            Self::Dkron(_) => "dkron",
+        }
+    }
+
+    fn convert(&self, zone: &str) -> Result<Conversion, Failure> {
+        let paths = &self.source().file;
+        match *self {
+            Self::Crontab { system, no_system, anacron, .. } => {
+                let formats = [
+                    (system, CronFormat::System),
+                    (no_system, CronFormat::User),
+                    (anacron, CronFormat::Anacron),
+                ];
+                let format = formats.into_iter().find_map(|(is_given, format)| is_given.then_some(format));
+                let mut import = CronImport::new(zone, format);
+                for path in paths {
+                    if path == Path::new(STANDARD_INPUT) {
+                        let mut bytes = Vec::new();
+                        io::stdin()
+                            .read_to_end(&mut bytes)
+                            .map_err(|error| Failure::file("read", path, &error))?;
+                        import.add_bytes(PIPED_CRONTAB, &bytes);
+                    } else {
+                        import.add_path(path);
+                    }
+                }
+                Ok(import.finish())
+            }
+            Self::Systemd(_) => {
+                let mut conversion = Conversion::default();
+                for path in paths {
+                    match convert_systemd(path, zone) {
+                        Ok(converted) => conversion.append(converted),
+                        Err(error) => report_unreadable(path, &error, &mut conversion),
+                    }
+                }
+                Ok(conversion)
+            }
+            Self::Kubernetes { container: true, .. } => {
+                Ok(convert_documents(paths, zone, convert_kubernetes_to_containers))
+            }
+            Self::Kubernetes { .. } => Ok(convert_documents(paths, zone, convert_kubernetes)),
+            Self::Dkron(_) => Ok(convert_documents(paths, zone, convert_dkron)),
+        }
+    }
+
+    pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let source = self.source();
+        let zone = source.timezone.as_deref().unwrap_or(screen.zone.name());
+        // A later import recognizes its tasks by their prefix, so equal jobs of different hosts stay apart.
+        let host_prefix = self.host().map(|host| format!("{host}-")).unwrap_or_default();
+        let prefix = &format!("{}{host_prefix}", source.prefix.as_deref().unwrap_or_default());
+        source.check_options(zone, prefix, self.host(), self.offline())?;
+        let mut conversion = self.convert(zone)?;
+        conversion.add_prefix(prefix);
+        for task in &mut conversion.tasks {
+            source.add_labels(&mut task.definition);
+            bind_to(self.host(), &mut task.definition);
+        }
+        conversion.remove_invalid(system::now());
+        if let Some(span) = self.offline() {
+            conversion.add_offline(span, system::now());
+        }
+        if !source.apply {
+            conversion.check_predecessors(None);
+        }
+        if let Self::Kubernetes { container, .. } = self
+            && !conversion.tasks.is_empty()
+        {
+            note(if container {
+                "note: list the tasks' images in execution.container_images, and their mounts in execution.container_mounts"
+            } else {
+                "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow"
+            });
+        }
+        source.report_notes(&mut conversion)?;
+        if conversion.tasks.is_empty() {
+            return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
+        }
+        if !source.apply {
+            let users = Vec::from_iter(conversion.users()).join(", ");
+            if !users.is_empty() {
+                let setting = self.host().map_or("execution.process_users", |_| "the agent");
+                note(&visible(&format!("note: {setting} must allow these users: {users}")));
+            }
+            let tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
+            return print_document(&tasks, &conversion.notifications, screen);
+        }
+        with_client(connection, async |client| {
+            let present = present_tasks(&client).await?;
+            let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
+            let is_piped = source.file.iter().any(|path| path == Path::new(STANDARD_INPUT));
+            conversion.record_origin(&scope, is_piped.then_some(PIPED_CRONTAB));
+            if matches!(self, Self::Crontab { .. }) {
+                conversion.match_by_command(&present, &scope);
+            } else {
+                conversion.match_by_name(&present, &scope);
+            }
+            conversion.check_predecessors(Some(&present));
+            source.report_notes(&mut conversion)?;
+            if conversion.tasks.is_empty() {
+                return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
+            }
+            source.apply_conversion(conversion, &client, screen).await
+        })
+    }
+}
+
+/// Binds a job to its host. As under cron, it does not run while the host is down, nor afterwards.
+fn bind_to(host: Option<&str>, task: &mut Value) {
+    if let Some(host) = host {
+        task["hosts"] = json!({ "names": [host], "if_offline": "skip" });
+    }
+}
+
+/// All tasks are listed, because the task of a cron job may have any name.
+async fn present_tasks(client: &Client) -> Result<Vec<Value>, Failure> {
+    let tasks: Vec<WithJson<Task>> = client.fetch_all(&Request::get(["api", "scheduled-tasks", ""])).await?;
+    Ok(tasks.into_iter().map(|task| task.json).collect())
+}
+
+impl Source {
+    fn name(&self) -> String {
+        match &self.file[..] {
+            [path] => path.display().to_string(),
+            _ => "the given files".to_owned(),
+        }
+    }
+
+    fn add_labels(&self, task: &mut Value) {
+        for (name, value) in &self.label {
+            task["labels"][name] = json!(value);
+        }
+    }
+
+    /// Rejects options that would invalidate every task, with one error instead of a note for each job.
+    fn check_options(
+        &self,
+        zone: &str,
+        prefix: &str,
+        host: Option<&str>,
+        offline: Option<&str>,
+    ) -> Result<(), Failure> {
+        let mut task = json!({
+            "name": format!("{prefix}job"),
+            "trigger": { "type": "cron", "expression": "@daily", "timezone": zone },
+            "action": { "type": "process", "shell": "true" },
+        });
+        self.add_labels(&mut task);
+        bind_to(host, &mut task);
+        task["offline"] = json!(offline);
+        validate_task(&task, system::now()).map_err(|reason| {
+            let reason = reason.replace("/hosts/names/0:", "--host:").replace("/offline:", "--offline:");
+            let reason = reason.replace("/trigger/timezone:", "--timezone:").replace("/name:", "--prefix:");
+            Failure::stopped(visible(&reason.replace("/labels/", "--label ").replace("/labels:", "--label:")))
+        })
+    }
+
+    /// A caller who may create tasks but not notifications still gets the tasks.
+    async fn apply_conversion(
+        &self,
+        conversion: Conversion,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let mut tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
+        let may_fall_back = !self.strict && !conversion.notifications.is_empty();
+        let name = self.name();
+        match apply_imported(&name, tasks.clone(), conversion.notifications, self.dry_run, client, screen)
+            .await
+        {
+            Err(Failure::Refused(problem)) if problem.status == 403 && may_fall_back => {
+                note(&visible(&format!("warning: continuing without notifications: {}", problem.reason())));
+                for fields in tasks.iter_mut().filter_map(Value::as_object_mut) {
+                    fields.remove("notify");
+                }
+                apply_imported(&name, tasks, Vec::new(), self.dry_run, client, screen).await
+            }
+            result => result,
+        }
+    }
+
+    /// Prints and removes the notes. With `--strict`, fails if something was not converted.
+    fn report_notes(&self, conversion: &mut Conversion) -> Result<(), Failure> {
+        let mut warnings = 0;
+        for remark in conversion.notes.drain(..) {
+            let is_warning = remark.kind == NoteKind::NotConverted;
+            warnings += usize::from(is_warning);
+            note(&visible(&format!("{}: {remark}", if is_warning { "warning" } else { "note" })));
+        }
+        if !self.strict || warnings == 0 {
+            return Ok(());
+        }
+        let counted =
+            if warnings == 1 { "is 1 warning".to_owned() } else { format!("are {warnings} warnings") };
+        Err(Failure::stopped(format!("nothing was imported: there {counted}, and --strict allows none"))
+            .advise("change the input, or import without --strict and complete the tasks"))
+    }
+}
+
+fn convert_documents(
+    paths: &[PathBuf],
+    zone: &str,
+    convert: fn(&[SourceFile], &str) -> Conversion,
+) -> Conversion {
+    let mut conversion = Conversion::default();
+    let mut files = Vec::new();
+    for path in paths {
+        read_documents(path, &mut files, &mut conversion);
+    }
+    conversion.append(convert(&files, zone));
+    conversion
+}
+
+/// Reads a file, or the YAML and JSON files below a directory.
+fn read_documents(path: &Path, files: &mut Vec<SourceFile>, conversion: &mut Conversion) {
+    let is_input = path == Path::new(STANDARD_INPUT);
+    if is_input || !path.is_dir() {
+        let name = if is_input { "standard input".to_owned() } else { path.display().to_string() };
+        if files.iter().any(|file| file.path == name) {
+            return;
+        }
+        match if is_input {
+            text::read(io::stdin().lock())
+        } else {
+            fs::File::open(path).and_then(text::read)
+        } {
+            Ok(text) => files.push(SourceFile { path: name, text }),
+            Err(error) => report_unreadable(path, &error, conversion),
+        }
+        return;
+    }
+    let entries =
+        fs::read_dir(path).and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect());
+    let mut entries: Vec<PathBuf> = match entries {
+        Ok(entries) => entries,
+        Err(error) => return report_unreadable(path, &error, conversion),
+    };
+    entries.retain(|entry| entry.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b".")));
+    entries.sort();
+    for entry in entries {
+        let extension = entry.extension().unwrap_or_default();
+        let is_document = DOCUMENT_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known));
+        // A link to a directory could form a loop, and reading a pipe could block.
+        let is_wanted = if entry.is_dir() {
+            !entry.is_symlink()
+        } else {
+            is_document && (entry.is_file() || !entry.exists())
+        };
+        if is_wanted {
+            read_documents(&entry, files, conversion);
+        } else {
+            conversion
+                .advise(&Location::file(entry.display().to_string()), "skipped: not a YAML or JSON file");
+        }
+    }
+}
+
+fn report_unreadable(path: &Path, error: &io::Error, conversion: &mut Conversion) {
+    conversion.not_converted(&Location::file(path.display().to_string()), format!("cannot be read: {error}"));
+}

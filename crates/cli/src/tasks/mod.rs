@@ -1,0 +1,15 @@
+//! Commands that create, change, run and import tasks.
+
+pub(crate) mod definition;
+pub mod demo;
+pub(crate) mod editing;
+pub(crate) mod files;
+pub(crate) mod host_options;
+pub mod import;
+pub(crate) mod pause;
+pub(crate) mod task;
+pub(crate) mod task_creation;
+pub(crate) mod task_ref;
+pub(crate) mod task_run;
+pub(crate) mod task_selection;
+pub(crate) mod task_view;

@@ -1,0 +1,139 @@
+//! `task create`. Names need not be unique, so it guards against creating a second task by accident.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note};
+use escapement_client::system;
+use escapement_client::table::visible;
+use escapement_responses::List;
+use escapement_responses::received::Task;
+use serde::Deserialize;
+
+use super::definition::DefinitionOptions;
+use super::task::{LIST_ADVICE, changed, print_warnings};
+use crate::arguments::document::read_task;
+
+/// The task to create.
+#[derive(Debug, Args)]
+pub(crate) struct CreateOptions {
+    /// The task's name
+    #[arg(required_unless_present = "file")]
+    name: Option<String>,
+    #[command(flatten)]
+    definition: Box<DefinitionOptions>,
+    /// The definition in JSON, which other options override; - for standard input
+    #[arg(short, long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Idempotency key: repeating the command with the same key within an hour creates no second task
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
+    /// If a task has this name, replace its whole definition instead of creating a second task
+    #[arg(long, conflicts_with = "idempotency_key")]
+    replace: bool,
+}
+
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+impl CreateOptions {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let task = match &self.file {
+            Some(file) => {
+                let written = read_task(file, LIST_ADVICE)?;
+                self.definition.changed_task(&written, self.name.as_deref(), client).await?
+            }
+            None => self.definition.new_task(self.name.as_deref().unwrap_or_default(), client).await?,
+        };
+        // The node reports a missing or invalid name.
+        let name = serde_json::from_str::<Named>(&task).map(|task| task.name).unwrap_or_default();
+        let is_interactive = io::stdin().is_terminal() && screen.style.is_terminal;
+        let asks = is_interactive && self.idempotency_key.is_none();
+        let replaces = !name.is_empty()
+            && (self.replace || asks && count_named(&name, client).await == 1 && ask_to_replace(&name)?);
+        if replaces {
+            replace(client, screen, &name, task).await
+        } else {
+            create(client, screen, task, self.idempotency_key).await
+        }
+    }
+}
+
+fn ask_to_replace(name: &str) -> Result<bool, Failure> {
+    let mut errors = io::stderr();
+    write!(
+        errors,
+        "A task named `{}` exists. [r]eplace it, [c]reate a second one, or [q]uit? ",
+        visible(name)
+    )?;
+    errors.flush()?;
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply)?;
+    match reply.trim().to_lowercase().as_str() {
+        "r" | "replace" => Ok(true),
+        "c" | "create" => Ok(false),
+        _ => Err(Failure::stopped("nothing was changed")),
+    }
+}
+
+async fn replace(client: &Client, screen: &mut Screen<'_>, name: &str, task: String) -> Result<(), Failure> {
+    let verb = if count_named(name, client).await == 0 { "created" } else { "replaced" };
+    let response =
+        client.execute(&Request::put(["api", "scheduled-tasks", "by-name", name]).body(task)).await;
+    let response = response.map_err(|failure| {
+        failure.advise_on_conflict(
+            "if several tasks have this name, delete the others or use `escapement task update ID`",
+        )
+    })?;
+    print_warnings(&response, screen.output)?;
+    screen.response(&response, |task, zone| changed(verb, task, zone))
+}
+
+async fn create(
+    client: &Client,
+    screen: &mut Screen<'_>,
+    task: String,
+    key: Option<String>,
+) -> Result<(), Failure> {
+    let key = key.unwrap_or_else(|| system::fresh_id().to_string());
+    let request = Request::post(["api", "scheduled-tasks", ""]).key(&key)?.body(task);
+    let response = client.execute(&request).await.inspect_err(|failure| {
+        if failure.is_outcome_unknown() {
+            note(&format!(
+                "the task may exist: repeat the command with --idempotency-key {key} to avoid a duplicate"
+            ));
+        }
+    })?;
+    print_warnings(&response, screen.output)?;
+    screen.response(&response, |task, zone| changed("created", task, zone))?;
+    let Ok(task) = response.parse::<Task>() else { return Ok(()) };
+    let name = visible(&task.definition.name);
+    if count_named(&task.definition.name, client).await > 1 {
+        note(&format!(
+            "warning: there are several tasks named `{name}`, and each of them runs; to undo this, run \
+             `escapement task delete {}`, and use --replace to replace a task",
+            task.id
+        ));
+    }
+    if screen.output == Output::Table && response.parse().is_ok_and(|task| is_monitor(&task)) {
+        note(&format!("next: `escapement monitor url {name}` prints its ping URL"));
+    }
+    Ok(())
+}
+
+fn is_monitor(task: &serde_json::Value) -> bool {
+    task["action"]["queue"] == escapement_domain::monitor::QUEUE && !task["queue_timeout"].is_null()
+}
+
+/// How many tasks have a name, up to 2. It only guides messages, so a failure counts as none.
+async fn count_named(name: &str, client: &Client) -> usize {
+    let request =
+        Request::get(["api", "scheduled-tasks", ""]).query("name", Some(name)).query("limit", Some(2));
+    client.fetch::<List<Task>>(&request).await.map_or(0, |found| found.items.len())
+}

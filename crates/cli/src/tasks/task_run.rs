@@ -1,0 +1,220 @@
+//! `task run`: starts tasks with values for their parameters, and waits for their executions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_documents::tasks::typed_value;
+use escapement_domain::json::Json;
+use escapement_responses::executions::{Execution, Status};
+use escapement_responses::received::Task;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::task::ResolvedTask;
+use super::task_ref::id_of;
+use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
+use crate::executions::logs::LogsOptions;
+
+/// The polling interval doubles between these, so that a short execution is noticed soon.
+pub(crate) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+pub(crate) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Consecutive failed polls that are tolerated, so that waiting survives the restart of a node.
+pub(crate) const FAILED_POLLS_MAX: u32 = 60;
+
+/// The options of `task run`.
+#[derive(Debug, Args)]
+pub(crate) struct RunOptions {
+    #[command(flatten)]
+    tasks: TaskSelection,
+    /// A value for a parameter, converted to the type of its schema; JSON for a list or an object
+    #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    parameters: Vec<(String, String)>,
+    /// Wait until the execution ends, and exit with 0 only if it succeeded
+    #[arg(long)]
+    wait: bool,
+    /// As --wait, and print the output meanwhile
+    #[arg(long)]
+    follow: bool,
+}
+
+pub(crate) fn parse_assignment(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as database=crm")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// The values of `--param`.
+pub(crate) fn by_name(parameters: &[(String, String)]) -> Result<BTreeMap<&str, &str>, Failure> {
+    let mut given = BTreeMap::new();
+    for (name, text) in parameters {
+        if given.insert(name.as_str(), text.as_str()).is_some() {
+            return Err(Failure::Usage(format!("--param: `{}` is given twice", visible(name))));
+        }
+    }
+    Ok(given)
+}
+
+/// Converts values to the types of their schemas.
+pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<&str, &str>) -> Json {
+    let values = given.iter().map(|(name, text)| {
+        let schema = declared.get(*name).unwrap_or(&Value::Null);
+        ((*name).to_owned(), Json::Plain(typed_value(schema, text)))
+    });
+    Json::Object(values.collect())
+}
+
+impl RunOptions {
+    pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let given = by_name(&self.parameters)?;
+        let waits = self.wait || self.follow;
+        if given.is_empty() && !waits {
+            return self.tasks.run(&TaskOperation::Run, client, screen).await;
+        }
+        let Some(task) = &self.tasks.task else { return self.run_labelled(&given, client, screen).await };
+        let task = ResolvedTask(task.find(client).await?);
+        let mut declared = BTreeMap::new();
+        if !given.is_empty() {
+            declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
+        }
+        let mut response = start(task, &declared, &given, client).await?;
+        if !waits {
+            return TaskOperation::Run.print(task, "", &response, screen);
+        }
+        announce(&response)?;
+        response = self.await_end(response, client, screen).await?;
+        let execution: Execution = response.parse()?;
+        screen.response(&response, |execution: &Execution, _| outcome(execution))?;
+        if execution.status == Status::Succeeded { Ok(()) } else { Err(Failure::Reported) }
+    }
+
+    /// Starts all tasks before it waits for any. Each task gets the values that it declares.
+    async fn run_labelled(
+        &self,
+        given: &BTreeMap<&str, &str>,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let label = self.tasks.label.as_deref().unwrap_or_default();
+        let tasks = labelled_tasks(label, &TaskOperation::Run, client).await?;
+        let is_declared = |name: &str| tasks.iter().any(|task| task.definition.parameters.contains_key(name));
+        if let Some(name) = given.keys().find(|name| !is_declared(name)) {
+            let (name, label) = (visible(name), visible(label));
+            return Err(Failure::stopped(format!(
+                "no task with the label `{label}` has a parameter `{name}`"
+            )));
+        }
+        let waits = self.wait || self.follow;
+        let mut outcomes = Outcomes::default();
+        let mut started = Vec::new();
+        for task in &tasks {
+            let declared = &task.definition.parameters;
+            let mut own = given.clone();
+            own.retain(|name, _| declared.contains_key(*name));
+            match start(ResolvedTask(id_of(task)?), declared, &own, client).await {
+                Ok(response) => started.push(response),
+                Err(failure @ Failure::Refused(_)) => outcomes.add_refusal(task, &failure),
+                Err(failure) => return Err(failure),
+            }
+        }
+        let mut unsuccessful = tasks.len() - started.len();
+        for mut response in started {
+            if waits {
+                announce(&response)?;
+                response = self.await_end(response, client, screen).await?;
+                unsuccessful += usize::from(response.parse::<Execution>()?.status != Status::Succeeded);
+            }
+            match screen.output {
+                Output::Table => screen.response(&response, |execution: &Execution, _| outcome(execution))?,
+                Output::Json => outcomes.items.extend(RawValue::from_string(response.body)),
+            }
+        }
+        outcomes.print(screen)?;
+        let what = if waits { "did not succeed" } else { "were refused" };
+        match unsuccessful {
+            0 => Ok(()),
+            count => Err(Failure::stopped(format!("{count} of {} tasks {what}", tasks.len()))),
+        }
+    }
+
+    /// Returns the execution once it has ended, after all of its retries.
+    async fn await_end(
+        &self,
+        mut latest: ApiResponse,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<ApiResponse, Failure> {
+        let id = latest.parse::<Execution>()?.id;
+        if self.follow {
+            match LogsOptions::following(id.parse().map_err(Failure::stopped)?).run(client, screen).await {
+                Ok(()) => {}
+                Err(failure @ Failure::Output(_)) => return Err(failure),
+                // The exit status is that of the execution, even if its output is restricted or lost.
+                Err(failure) => note(&format!("cannot follow the output: {}", visible(&failure.to_string()))),
+            }
+        }
+        let request = Request::get(["api", "executions", &id]);
+        let (mut interval, mut failed_polls) = (POLL_INTERVAL_MIN, 0);
+        while !has_ended(&latest.parse()?) {
+            tokio::time::sleep(interval).await;
+            interval = (interval * 2).min(POLL_INTERVAL_MAX);
+            match client.execute(&request).await {
+                Ok(response) => (latest, failed_polls) = (response, 0),
+                Err(failure) if is_transient(&failure) && failed_polls < FAILED_POLLS_MAX => {
+                    failed_polls += 1
+                }
+                Err(failure) => {
+                    note(&format!("stopped waiting; `escapement execution show {id}` shows how it ends"));
+                    return Err(failure);
+                }
+            }
+        }
+        Ok(latest)
+    }
+}
+
+/// Values that the task does not declare are sent too, so that the node names them.
+async fn start(
+    task: ResolvedTask,
+    declared: &BTreeMap<String, Value>,
+    given: &BTreeMap<&str, &str>,
+    client: &Client,
+) -> Result<ApiResponse, Failure> {
+    let mut request = Request::post(task.path(&["run"])).with_fresh_key()?;
+    if !given.is_empty() {
+        request = request.body(format!(r#"{{"parameters":{}}}"#, typed_values(declared, given)));
+    }
+    client.execute(&request).await
+}
+
+fn announce(started: &ApiResponse) -> Result<(), Failure> {
+    let execution: Execution = started.parse()?;
+    if !has_ended(&execution) {
+        note(&format!("waiting for execution {} ({})", execution.id, visible(execution.task_label())));
+    }
+    Ok(())
+}
+
+pub(crate) fn has_ended(execution: &Execution) -> bool {
+    execution.finished_at.is_some() || execution.status == Status::Skipped
+}
+
+pub(crate) fn is_transient(failure: &Failure) -> bool {
+    match failure {
+        Failure::Unreachable { .. } | Failure::NoResponse { .. } => true,
+        Failure::Refused(problem) => problem.status == 429 || problem.status >= 500,
+        _ => false,
+    }
+}
+
+fn outcome(execution: &Execution) -> String {
+    let why = execution.error.as_ref().or(execution.reason.as_ref());
+    let why = why.filter(|_| execution.status != Status::Succeeded).map(|why| format!(": {}", visible(why)));
+    let (id, task) = (&execution.id, visible(execution.task_label()));
+    format!("execution {id} ({task}): {}{}\n", execution.status, why.unwrap_or_default())
+}

@@ -1,0 +1,231 @@
+//! Selects one task, or all tasks with a label, and runs, pauses, resumes or deletes them.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
+use escapement_client::screen::{Screen, note};
+use escapement_client::table::visible;
+use escapement_responses::List;
+use escapement_responses::executions::Execution;
+use escapement_responses::received::Task;
+use escapement_responses::timers::Timer;
+use escapement_service::schedules::occurrence_input::Pause;
+use serde::Serialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use super::pause::paused;
+use super::task::{ResolvedTask, changed};
+use super::task_ref::{TaskRef, id_of};
+use crate::arguments::completion::task_names;
+
+/// Selects one task, or all with a label.
+#[derive(Debug, Args)]
+pub(crate) struct TaskSelection {
+    /// The task's name, its id, or a unique part of the id
+    #[arg(value_name = "TASK", add = task_names(), required_unless_present = "label")]
+    pub(crate) task: Option<TaskRef>,
+    /// All tasks with this label, such as team=qa, in place of TASK
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with = "task", value_parser = parse_selector)]
+    pub(crate) label: Option<String>,
+}
+
+/// An empty variable in a script must not select every task.
+fn parse_selector(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() { Err("expected a label such as team=qa".into()) } else { Ok(text.to_owned()) }
+}
+
+/// What is done to each selected task.
+pub(crate) enum TaskOperation {
+    Run,
+    Pause(Pause),
+    Resume,
+    Delete,
+}
+
+/// The JSON output for a label.
+#[derive(Default, Serialize)]
+pub(crate) struct Outcomes {
+    pub(crate) items: Vec<Box<RawValue>>,
+    failed: Vec<serde_json::Value>,
+}
+
+impl Outcomes {
+    /// Also reports it on standard error.
+    pub(crate) fn add_refusal(&mut self, task: &Task, failure: &Failure) {
+        note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
+        self.failed
+            .push(json!({ "id": task.id, "name": task.definition.name, "error": failure.to_string() }));
+    }
+
+    /// Prints nothing for a table, whose lines are printed one by one.
+    pub(crate) fn print(&self, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match screen.output {
+            Output::Json => screen.line(&serde_json::to_string(self).map_err(Failure::stopped)?),
+            Output::Table => Ok(()),
+        }
+    }
+}
+
+impl TaskOperation {
+    async fn send(&self, task: ResolvedTask, client: &Client) -> Result<ApiResponse, Failure> {
+        let request = match self {
+            Self::Run => Request::post(task.path(&["run"])),
+            Self::Pause(pause) => Request::post(task.path(&["pause"])).json(pause)?,
+            Self::Resume => Request::post(task.path(&["resume"])),
+            Self::Delete => {
+                warn_of_loan(task, client).await;
+                warn_of_timers(task, client).await;
+                Request::delete(task.path(&[]))
+            }
+        };
+        client.execute(&request.with_fresh_key()?).await
+    }
+
+    /// `of` names the task in lines that otherwise would not.
+    pub(crate) fn print(
+        &self,
+        task: ResolvedTask,
+        of: &str,
+        response: &ApiResponse,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        match self {
+            Self::Run => screen.response(response, |execution: &Execution, _| {
+                format!("execution {}{of} is {}\n", execution.id, execution.status)
+            }),
+            Self::Pause(_) => screen.response(response, paused),
+            Self::Resume => screen.response(response, |task, zone| changed("resumed", task, zone)),
+            Self::Delete => {
+                note(&format!("deleted task {}{of}", task.0));
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
+    /// and a step of a chain would otherwise run twice.
+    fn applies_to(&self, task: &Task, labelled: &BTreeSet<String>) -> bool {
+        let predecessors = &task.definition.trigger.tasks;
+        match self {
+            Self::Pause(_) => task.definition.state == "active",
+            Self::Resume => task.definition.state == "paused",
+            Self::Run => {
+                predecessors.is_empty() || !predecessors.iter().all(|id| labelled.contains(id.as_str()))
+            }
+            Self::Delete => true,
+        }
+    }
+}
+
+/// Warns that a change may not reach the host that holds the task's loan.
+pub(crate) async fn warn_of_loan(task: ResolvedTask, client: &Client) {
+    // A caller may be allowed to change a task without reading it.
+    if let Ok(Task { loan: Some(loan), .. }) = client.fetch(&Request::get(task.path(&[]))).await {
+        note(&format!(
+            "warning: if the host {} is disconnected, it keeps to the task's schedule until it reconnects, or until {}",
+            visible(&loan.host),
+            loan.until
+        ));
+    }
+}
+
+async fn warn_of_timers(task: ResolvedTask, client: &Client) {
+    let first = Request::get(task.path(&["timers"])).query("limit", Some(1));
+    if client.fetch::<List<Timer>>(&first).await.is_ok_and(|pending| !pending.items.is_empty()) {
+        note("warning: deleting the task drops its pending timers");
+    }
+}
+
+impl TaskSelection {
+    pub(crate) async fn run(
+        &self,
+        operation: &TaskOperation,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let Some(task) = &self.task else {
+            return run_on_label(self.label.as_deref().unwrap_or_default(), operation, client, screen).await;
+        };
+        let task = ResolvedTask(task.find(client).await?);
+        operation.print(task, "", &operation.send(task, client).await?, screen)
+    }
+}
+
+/// The tasks with a label that need an operation.
+pub(crate) async fn labelled_tasks(
+    label: &str,
+    operation: &TaskOperation,
+    client: &Client,
+) -> Result<Vec<Task>, Failure> {
+    let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
+    let mut tasks: Vec<Task> = client.fetch_all(&request).await?;
+    let labelled = tasks.len();
+    if labelled == 0 {
+        return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
+    }
+    let ids = tasks.iter().map(|task| task.id.clone()).collect();
+    tasks.retain(|task| operation.applies_to(task, &ids));
+    if tasks.len() < labelled {
+        let reason = match operation {
+            TaskOperation::Resume => "not paused, and left unchanged",
+            TaskOperation::Pause(_) => "not active, and left unchanged",
+            TaskOperation::Run | TaskOperation::Delete => "will run after their predecessors",
+        };
+        note(&format!("{reason}: {} of {labelled} tasks", labelled - tasks.len()));
+    }
+    Ok(tasks)
+}
+
+/// Continues after a task that the node refuses, and fails at the end.
+async fn run_on_label(
+    label: &str,
+    operation: &TaskOperation,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let tasks = labelled_tasks(label, operation, client).await?;
+    let mut pending: Vec<&Task> = tasks.iter().collect();
+    let selected = pending.len();
+    let mut outcomes = Outcomes::default();
+    let refused = loop {
+        let mut refused = Vec::new();
+        for task in &pending {
+            let id = ResolvedTask(id_of(task)?);
+            match operation.send(id, client).await {
+                Ok(response) if screen.output == Output::Table => {
+                    operation.print(
+                        id,
+                        &format!(" ({})", visible(&task.definition.name)),
+                        &response,
+                        screen,
+                    )?;
+                }
+                Ok(response) => {
+                    let deleted = |_| serde_json::value::to_raw_value(&json!({ "id": task.id }));
+                    outcomes.items.extend(RawValue::from_string(response.body).or_else(deleted));
+                }
+                Err(failure @ Failure::Refused(_)) => refused.push((*task, failure)),
+                Err(failure) => return Err(failure),
+            }
+        }
+        // A task cannot be deleted before the tasks that run after it.
+        if !matches!(operation, TaskOperation::Delete) || refused.is_empty() || refused.len() == pending.len()
+        {
+            break refused;
+        }
+        pending = refused.into_iter().map(|(task, _)| task).rev().collect();
+    };
+    for (task, failure) in &refused {
+        outcomes.add_refusal(task, failure);
+    }
+    outcomes.print(screen)?;
+    match refused.len() {
+        0 => Ok(()),
+        count => Err(Failure::stopped(format!("{count} of {selected} tasks were refused"))),
+    }
+}

@@ -1,0 +1,259 @@
+//! `tests`: the test cases of an execution, the history of a case, and the flakiest cases of a task.
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
+use escapement_client::screen::{Screen, json_text, note, or_dash, short_time};
+use escapement_client::table::{Narrow, Table, shortened, visible};
+use escapement_client::zone::Zone;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Span;
+use escapement_responses::List;
+use escapement_responses::executions::Execution;
+use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
+use escapement_service::test_results::{CaseCounts, CaseStatus};
+
+use crate::arguments::completion::task_names;
+use crate::arguments::listing::ListOptions;
+use crate::tasks::task_ref::TaskRef;
+
+/// Number of recent executions searched for the latest one that started.
+const RECENT_EXECUTIONS: u32 = 100;
+
+const EXAMPLES: &str = "Examples:
+  escapement tests list nightly                     the cases of the latest execution
+  escapement tests list ID --status failed
+  escapement tests flaky nightly --executions 100
+  escapement tests history nightly 'tests.test_shop::test_pay'
+
+A program's action names its JUnit XML report in `junit`. Results are merged across attempts, and a case that failed and then passed is flaky. `--output json` has the full messages.";
+
+/// Commands on test results.
+#[derive(Debug, Subcommand)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) enum TestsCommand {
+    /// List the test cases of an execution or a workflow run, failed ones first
+    #[command(after_long_help = EXAMPLES)]
+    List {
+        /// An execution's id, or a task's name or id for its latest execution
+        #[arg(value_name = "TASK|ID", add = task_names())]
+        named: TaskRef,
+        /// Only cases with this status
+        #[arg(long, value_parser = PossibleValuesParser::new(CaseStatus::ALL.map(CaseStatus::name)))]
+        status: Option<String>,
+        #[command(flatten)]
+        page: ListOptions,
+    },
+    /// List the test cases of a task that failed and then passed most often
+    #[command(after_long_help = EXAMPLES)]
+    Flaky {
+        #[command(flatten)]
+        latest: LatestExecutions,
+        /// Maximum number of cases, up to 1000
+        #[arg(long, default_value = "20", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+        limit: u32,
+    },
+    /// Show the results of one test case in a task's latest executions
+    #[command(after_long_help = EXAMPLES)]
+    History {
+        #[command(flatten)]
+        latest: LatestExecutions,
+        /// The case's name, as `tests list` shows it
+        case: String,
+    },
+}
+
+/// Selects the latest executions of a task.
+#[derive(Debug, Args)]
+pub(crate) struct LatestExecutions {
+    /// The task's name or id
+    #[arg(value_name = "TASK", add = task_names())]
+    task: TaskRef,
+    /// How many of the latest executions to read, up to 500
+    #[arg(long, value_name = "NUMBER", default_value = "30", value_parser = clap::value_parser!(u32).range(1..=500))]
+    executions: u32,
+}
+
+impl LatestExecutions {
+    async fn request(&self, view: &str, client: &Client) -> Result<Request, Failure> {
+        let task = self.task.find(client).await?.to_string();
+        Ok(Request::get(["api", "scheduled-tasks", &task, "tests", view])
+            .query("executions", Some(self.executions)))
+    }
+}
+
+impl TestsCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::List { named, status, page } => {
+                let id = execution_of(&named, client).await?;
+                let request = Request::get(["api", "executions", &id, "tests"]).query("status", status);
+                let response = client.execute(&page.page(request)).await?;
+                let found: TestResults = response.parse()?;
+                let more = found.next_cursor.as_ref();
+                let more = more.map(|cursor| {
+                    format!("there is more: continue with --cursor {cursor}, or raise --limit")
+                });
+                let notes: Vec<String> = found.problems.iter().cloned().chain(more).collect();
+                print(screen, &response, &cases_table(&found.items), &summary(&found.counts), &notes)
+            }
+            Self::Flaky { latest, limit } => {
+                let request = latest.request("flaky", client).await?.query("limit", Some(limit));
+                let response = client.execute(&request).await?;
+                let found: FlakyTests = response.parse()?;
+                let summary = format!(
+                    "flaky cases: {}; executions with test results: {}",
+                    found.total, found.executions
+                );
+                print(screen, &response, &flaky_table(&found, screen.zone), &summary, &found.problems)
+            }
+            Self::History { latest, case } => {
+                let request = latest.request("history", client).await?.query("case", Some(&case));
+                let response = client.execute(&request).await?;
+                let found: TestHistory = response.parse()?;
+                let summary = match found.items.len() {
+                    0 => format!(
+                        "no results for `{}`; `escapement tests list` shows the names",
+                        visible(&case)
+                    ),
+                    results => {
+                        format!("results: {results}; executions with test results: {}", found.executions)
+                    }
+                };
+                print(screen, &response, &history_table(&found.items, screen.zone), &summary, &found.problems)
+            }
+        }
+    }
+}
+
+/// Resolves an execution id, or a task to its latest execution that has started.
+async fn execution_of(named: &TaskRef, client: &Client) -> Result<String, Failure> {
+    if let Ok(id) = named.to_string().parse::<ExecutionId>()
+        && client.execute(&Request::get(["api", "executions", &id.to_string()])).await.is_ok()
+    {
+        return Ok(id.to_string());
+    }
+    let request = Request::get(["api", "executions", ""])
+        .query("task_id", Some(named.find(client).await?))
+        .query("limit", Some(RECENT_EXECUTIONS));
+    let found: List<Execution> = client.fetch(&request).await?;
+    let started = found.items.into_iter().find(|execution| execution.attempt > 0);
+    started.map(|execution| execution.id).ok_or_else(|| {
+        Failure::stopped(format!("`{named}` is neither an execution nor a task that has run"))
+            .advise("`escapement execution list` lists the executions")
+    })
+}
+
+/// Prints the response as JSON, or as a table with a summary.
+fn print(
+    screen: &mut Screen<'_>,
+    response: &ApiResponse,
+    table: &Table,
+    summary: &str,
+    notes: &[String],
+) -> Result<(), Failure> {
+    if screen.output == Output::Json {
+        return screen.line(response.body.trim_end());
+    }
+    let rows = if table.is_empty() { String::new() } else { table.to_string() };
+    if screen.style.omits_headers {
+        screen.formatted(rows.split_once('\n').map_or("", |(_, rows)| rows))?;
+    } else {
+        screen.formatted(&format!("{rows}{}{summary}\n", if rows.is_empty() { "" } else { "\n" }))?;
+    }
+    for line in notes {
+        note(&visible(line));
+    }
+    Ok(())
+}
+
+fn summary(counts: &TestCounts) -> String {
+    let TestCounts { total, passed, failed, skipped, flaky } = *counts;
+    if total == 0 {
+        return "no test results: they appear after an attempt of an action with `junit`".into();
+    }
+    CaseCounts { passed, failed, skipped, flaky }.to_string()
+}
+
+fn cases_table(cases: &[TestCase]) -> Table {
+    let has_steps = cases.iter().any(|case| case.step.is_some());
+    let headers = ["STATUS", "CASE", ">ATTEMPTS", ">DURATION"].into_iter();
+    let mut table = Table::new(headers.chain(has_steps.then_some("STEP")).chain(["MESSAGE"]))
+        .narrowing(&[Narrow::Below("MESSAGE"), Narrow::Hide("DURATION")]);
+    for case in cases {
+        let cells = [case.status.to_string(), case.name.clone(), case.attempts.to_string(), duration(case)];
+        table.row(
+            cells
+                .into_iter()
+                .chain(has_steps.then(|| step(case)))
+                .chain([first_line(case.message.as_deref())]),
+        );
+    }
+    table
+}
+
+fn history_table(results: &[TestCase], zone: Zone) -> Table {
+    let has_steps = results.iter().any(|case| case.step.is_some());
+    let scheduled = format!("SCHEDULED ({})", zone.name());
+    let headers = [&scheduled, "STATUS", ">ATTEMPTS", ">DURATION", "EXECUTION"].into_iter();
+    let mut table = Table::new(headers.chain(has_steps.then_some("STEP")).chain(["MESSAGE"])).narrowing(&[
+        Narrow::Below("MESSAGE"),
+        Narrow::NoYear("SCHEDULED"),
+        Narrow::Below("EXECUTION"),
+    ]);
+    for case in results {
+        let cells = [
+            short_time(&case.scheduled_at, zone),
+            case.status.to_string(),
+            case.attempts.to_string(),
+            duration(case),
+            case.execution_id.clone(),
+        ];
+        table.row(
+            cells
+                .into_iter()
+                .chain(has_steps.then(|| step(case)))
+                .chain([first_line(case.message.as_deref())]),
+        );
+    }
+    table
+}
+
+fn flaky_table(found: &FlakyTests, zone: Zone) -> Table {
+    let last = format!("LAST FLAKY ({})", zone.name());
+    let mut table = Table::new(["CASE", ">FLAKY", ">FAILED", ">RESULTS", &last, "MESSAGE"])
+        .narrowing(&[Narrow::Below("MESSAGE"), Narrow::NoYear("LAST")]);
+    for case in &found.items {
+        table.row([
+            case.name.clone(),
+            case.flaky.to_string(),
+            case.failed.to_string(),
+            case.results.to_string(),
+            short_time(&case.last_flaky_at, zone),
+            first_line(case.message.as_deref()),
+        ]);
+    }
+    table
+}
+
+fn duration(case: &TestCase) -> String {
+    or_dash(&case.duration_ms.map(Span))
+}
+
+/// The step with its matrix item.
+fn step(case: &TestCase) -> String {
+    let axes = case.matrix.iter().filter_map(|item| item.as_object()).flatten();
+    let axes: Vec<String> = axes.map(|(name, value)| format!("{name}={}", json_text(value))).collect();
+    let step = or_dash(&case.step);
+    if axes.is_empty() { step } else { format!("{step} ({})", axes.join(", ")) }
+}
+
+fn first_line(message: Option<&str>) -> String {
+    // The output of a Go test starts with a line that only names it.
+    shortened(
+        message.unwrap_or_default().lines().find(|line| !line.starts_with("=== ")).unwrap_or_default().trim(),
+    )
+}

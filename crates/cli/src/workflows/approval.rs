@@ -1,0 +1,265 @@
+//! `approval`, `approve` and `reject`: commands on the steps of workflows that wait for a person.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _, Write as _};
+
+use clap::{Args, Subcommand};
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, exact_time, note, short_time};
+use escapement_client::table::{Narrow, Sheet, Table, visible};
+use escapement_client::terminal::escaped;
+use escapement_client::zone::Zone;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::record::Hash;
+use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::arguments::listing::ListOptions;
+use crate::tasks::task_ref::{TaskRef, find_any};
+
+const EXAMPLES: &str = "Examples:
+  escapement approval list
+  escapement approval show release      the parameters, artifacts and digest that a decision covers";
+
+const APPROVE_EXAMPLES: &str = "Examples:
+  escapement approve release --comment 'change 4711'
+  escapement approve ID --digest DIGEST      only if it is what `approval show` displayed
+
+The command displays the approval and sends its digest with the decision. In a terminal it first asks for confirmation, unless --yes or --digest is given.";
+
+const REJECT_EXAMPLES: &str = "Examples:
+  escapement reject release --comment 'wrong commit'
+
+A rejection fails the run. `escapement run retry` asks for the approval again.";
+
+/// Commands that inspect approvals.
+#[derive(Debug, Subcommand)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) enum ApprovalCommand {
+    /// List the approvals that wait, oldest first
+    #[command(after_long_help = EXAMPLES)]
+    List {
+        /// Only those of this task
+        #[arg(long, value_name = "TASK")]
+        task: Option<TaskRef>,
+        #[command(flatten)]
+        page: ListOptions,
+    },
+    /// Show what a decision on an approval covers
+    #[command(after_long_help = EXAMPLES)]
+    Show(ApprovalName),
+}
+
+/// Selects an approval.
+#[derive(Debug, Args)]
+pub(crate) struct ApprovalName {
+    /// The approval's execution id, its run's id, or its task, if only one approval of it waits
+    #[arg(value_name = "ID|TASK")]
+    target: TaskRef,
+    /// The step's name, if several steps of the run or task wait
+    #[arg(long)]
+    step: Option<String>,
+}
+
+/// Approve a step of a workflow, so that its run continues
+#[derive(Debug, Args)]
+#[command(after_long_help = APPROVE_EXAMPLES)]
+pub(crate) struct ApproveCommand {
+    #[command(flatten)]
+    decision: Decision,
+}
+
+/// Reject a step of a workflow, so that its run fails
+#[derive(Debug, Args)]
+#[command(after_long_help = REJECT_EXAMPLES)]
+pub(crate) struct RejectCommand {
+    #[command(flatten)]
+    decision: Decision,
+}
+
+#[derive(Debug, Args)]
+struct Decision {
+    #[command(flatten)]
+    name: ApprovalName,
+    /// One line of text to record with the decision
+    #[arg(long)]
+    comment: Option<String>,
+    /// Fail unless the approval has this digest
+    #[arg(long, value_parser = parse_digest)]
+    digest: Option<Hash>,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn parse_digest(text: &str) -> Result<Hash, String> {
+    text.parse().map_err(|()| "expected the 64 hexadecimal digits that `approval show` displays".into())
+}
+
+impl ApprovalName {
+    fn as_id(&self) -> Option<ExecutionId> {
+        self.target.to_string().parse().ok()
+    }
+
+    /// The id of the one approval that it selects.
+    async fn find(&self, client: &Client) -> Result<String, Failure> {
+        if let Some(id) = self.as_id().filter(|id| id.is_step()) {
+            if self.step.is_some() {
+                return Err(Failure::Usage(
+                    "--step requires a run or a task, but this is the id of a step".into(),
+                ));
+            }
+            return Ok(id.to_string());
+        }
+        let list = || Request::get(["api", "approvals"]);
+        let mut waiting: Vec<Approval> = match self.as_id() {
+            Some(run) => client.fetch_all(&list().query("run_id", Some(run))).await?,
+            None => Vec::new(),
+        };
+        if waiting.is_empty() {
+            let task = self.target.find(client).await?;
+            waiting = client.fetch_all(&list().query("task_id", Some(task))).await?;
+        }
+        waiting.retain(|approval| self.step.as_ref().is_none_or(|step| *step == approval.step));
+        let target = visible(&self.target.to_string());
+        match waiting.as_slice() {
+            [only] => Ok(only.id.clone()),
+            [] => {
+                let step = self.step.as_ref().map(|step| format!(" at the step `{}`", visible(step)));
+                let problem = format!("no approval of `{target}` is waiting{}", step.unwrap_or_default());
+                Err(Failure::stopped(problem).advise("`escapement approval list` lists those that wait"))
+            }
+            several => {
+                let line = |approval: &Approval| {
+                    format!("\n  {}  {}  since {}", approval.id, approval.step, approval.requested_at)
+                };
+                let lines: String = several.iter().map(line).collect();
+                Err(Failure::stopped(format!("several approvals of `{target}` are waiting:{lines}"))
+                    .advise("use the id of one, or --step"))
+            }
+        }
+    }
+}
+
+impl ApprovalCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::List { task, page } => {
+                let task = find_any(task.as_ref(), client).await?;
+                let request = page.page(Request::get(["api", "approvals"])).query("task_id", task);
+                screen.list(&client.execute(&request).await?, table)
+            }
+            Self::Show(name) => {
+                let request = Request::get(["api", "approvals", &name.find(client).await?]);
+                screen.response(&client.execute(&request).await?, sheet)
+            }
+        }
+    }
+}
+
+impl ApproveCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        self.decision.send("approve", client, screen).await
+    }
+}
+
+impl RejectCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        self.decision.send("reject", client, screen).await
+    }
+}
+
+impl Decision {
+    async fn send(self, verb: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let id = self.name.find(client).await?;
+        let digest = match self.digest {
+            Some(digest) => digest.to_string(),
+            None => self.review(&id, verb, client, screen.zone).await?,
+        };
+        let body = json!({ "comment": self.comment, "digest": digest });
+        let request = Request::post(["api", "executions", &id, verb]).idempotent().json(&body)?;
+        screen.response(&client.execute(&request).await?, |decided: &ApprovalDecision, _| {
+            let ApprovalDecision { decision, approver, audit_seq, .. } = decided;
+            format!("{id} was {decision} by {approver}; `escapement audit prove {audit_seq}` proves it\n")
+        })
+    }
+
+    /// Displays the approval, asks for confirmation, and returns the digest of what was displayed.
+    async fn review(&self, id: &str, verb: &str, client: &Client, zone: Zone) -> Result<String, Failure> {
+        // After a decision there is nothing to review. The node says whether this one repeats it.
+        let execution: Value = client.fetch(&Request::get(["api", "executions", id])).await?;
+        if let Some(digest) = execution["result"]["digest"].as_str().filter(|_| execution["attempt"] == 0) {
+            return Ok(digest.to_owned());
+        }
+        let approval: Approval = client.fetch(&Request::get(["api", "approvals", id])).await?;
+        let mut errors = io::stderr();
+        writeln!(errors, "{}", escaped(&sheet(&approval, zone)))?;
+        if !self.yes && io::stdin().is_terminal() {
+            note(&format!("type `yes` to {verb} it"));
+            let mut reply = String::new();
+            io::stdin().read_line(&mut reply)?;
+            if !matches!(reply.trim(), "y" | "yes") {
+                return Err(Failure::stopped("nothing was decided"));
+            }
+        }
+        Ok(approval.digest)
+    }
+}
+
+fn table(approvals: &[Approval], zone: Zone) -> String {
+    if approvals.is_empty() {
+        return "no approval is waiting\n".into();
+    }
+    let since = format!("SINCE ({})", zone.name());
+    let mut table = Table::new(["TASK", "STEP", "REQUESTED BY", &since, "EXPIRES", "ID"]).narrowing(&[
+        Narrow::Below("ID"),
+        Narrow::NoYear("SINCE"),
+        Narrow::NoYear("EXPIRES"),
+        Narrow::Cut("REQUESTED BY"),
+        Narrow::Cut("TASK"),
+    ]);
+    for approval in approvals {
+        table.row([
+            approval.task_name.clone(),
+            approval.step.clone(),
+            if approval.requesters.is_empty() { "-".into() } else { approval.requesters.join(", ") },
+            short_time(&approval.requested_at, zone),
+            short_time(&approval.expires_at, zone),
+            approval.id.clone(),
+        ]);
+    }
+    table.to_string()
+}
+
+fn sheet(approval: &Approval, zone: Zone) -> String {
+    let mut sheet = Sheet::default();
+    sheet.line("id", &approval.id);
+    sheet.line("task", format!("{} (version {})", approval.task_name, approval.task_version));
+    sheet.line("run", &approval.run_id);
+    sheet.line("step", &approval.step);
+    sheet.line("later steps", approval.later_steps.join(", "));
+    sheet.line("requested", exact_time(&approval.requested_at, zone));
+    sheet.line("requested by", approval.requesters.join(", "));
+    sheet.line("expires", exact_time(&approval.expires_at, zone));
+    let role = approval.role.as_ref();
+    let who =
+        role.map_or_else(|| "anyone who may operate the task".into(), |role| format!("the role {role}"));
+    sheet.line(
+        "decided by",
+        format!("{who}{}", if approval.not_requester { ", except requesters" } else { "" }),
+    );
+    let parameters: BTreeMap<String, &RawValue> =
+        serde_json::from_str(approval.parameters.get()).unwrap_or_default();
+    for (name, value) in parameters {
+        sheet.line("parameter", format!("{name} = {value}"));
+    }
+    sheet.line("digest", &approval.digest);
+    let mut artifacts = Table::new(["STEP", "ARTIFACT", "SHA-256"]).narrowing(&[Narrow::Below("SHA-256")]);
+    for artifact in &approval.artifacts {
+        let item = artifact.item.map(|item| format!("[{item}]")).unwrap_or_default();
+        artifacts.row([format!("{}{item}", artifact.step), artifact.path.clone(), artifact.sha256.clone()]);
+    }
+    if artifacts.is_empty() { sheet.to_string() } else { format!("{sheet}\n{artifacts}") }
+}

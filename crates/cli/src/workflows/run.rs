@@ -1,0 +1,278 @@
+//! `run`: commands on whole runs of workflows and chains.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_time};
+use escapement_client::table::{Narrow, Sheet, Table, shortened};
+use escapement_client::value_name;
+use escapement_client::zone::Zone;
+use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::identifier::ExecutionId;
+use escapement_responses::workflows::run::{Run, Step};
+use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
+use serde_json::json;
+
+use crate::executions::execution::{Status, parse_execution};
+
+const EXAMPLES: &str = "Examples:
+  escapement run show ID
+  escapement run show ID --step test --status failed    the failed items of a matrix
+  escapement run retry ID                 resume from the failed steps; successful steps do not run again
+  escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
+  escapement run cancel ID                cancel unfinished steps and start no more, except `always` steps
+  escapement execution list --run ID
+
+The execution of a workflow is a run, whose steps are executions too.
+
+A task with \"trigger\": {\"type\": \"after\", \"tasks\": [ID, …], \"condition\": \"all_succeeded\"} runs after others. An execution of a task without predecessors starts a run, which has the same id. Every execution names its run in `run_id`.";
+
+/// Commands on runs of workflows and chains.
+#[derive(Debug, Subcommand)]
+#[command(after_long_help = EXAMPLES)]
+pub(crate) enum RunCommand {
+    /// Show a run and its steps in dependency order
+    #[command(after_long_help = EXAMPLES)]
+    Show(ShowOptions),
+    /// Cancel a run's unfinished steps and start no further ones
+    #[command(after_long_help = EXAMPLES)]
+    Cancel(RunName),
+    /// Retry a finished run from its failed steps, or from a chosen step
+    #[command(after_long_help = EXAMPLES)]
+    Retry {
+        #[command(flatten)]
+        run: RunName,
+        /// Repeat this step of a workflow and those that follow it, even if they succeeded
+        #[arg(long, value_name = "STEP")]
+        from: Option<String>,
+    },
+}
+
+/// Selects a run, or the items of one of its matrices.
+#[derive(Debug, Args)]
+pub(crate) struct ShowOptions {
+    #[command(flatten)]
+    run: RunName,
+    /// List the items of this step's matrix
+    #[arg(long, value_name = "STEP")]
+    step: Option<String>,
+    /// Only items with this status
+    #[arg(long, value_enum, requires = "step")]
+    status: Option<Status>,
+    /// Maximum number of items, up to 1000 (default 100)
+    #[arg(long, requires = "step", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: Option<u32>,
+    /// Continue from the cursor of the previous page
+    #[arg(long, requires = "step")]
+    cursor: Option<String>,
+}
+
+impl ShowOptions {
+    async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let id = self.run.id.to_string();
+        let Some(step) = &self.step else {
+            let response = client.execute(&Request::get(["api", "runs", &id])).await?;
+            return screen.response(&response, sheet);
+        };
+        let request = Request::get(["api", "runs", &id, "steps", step, "items"])
+            .query("status", self.status.as_ref().map(value_name))
+            .query("limit", self.limit)
+            .query("cursor", self.cursor.as_ref());
+        screen.list(&client.execute(&request).await?, items)
+    }
+}
+
+/// Selects a run.
+#[derive(Debug, Args)]
+pub(crate) struct RunName {
+    /// The run's id, which is the id of its first execution
+    #[arg(value_name = "ID", value_parser = parse_execution)]
+    id: ExecutionId,
+}
+
+impl RunName {
+    async fn send_action(
+        &self,
+        action: &str,
+        from: Option<&str>,
+        outcome: &str,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let request = Request::post(["api", "runs", &self.id.to_string(), action]).with_fresh_key()?;
+        let request = match from {
+            Some(step) => request.json(&json!({ "from": step }))?,
+            None => request,
+        };
+        let response = client.execute(&request).await?;
+        screen.confirmation(&response, &format!("run {} {outcome}", self.id))
+    }
+}
+
+impl RunCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Show(options) => options.run(client, screen).await,
+            Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
+            Self::Retry { run, from } => {
+                run.send_action("retry", from.as_deref(), "is being retried", client, screen).await
+            }
+        }
+    }
+}
+
+fn sheet(run: &Run, zone: Zone) -> String {
+    let mut sheet = Sheet::default();
+    sheet.line("id", &run.id);
+    sheet.line("task", &run.task_id);
+    sheet.line("status", run.status.as_str());
+    sheet.line("started", exact_time(&run.started_at, zone));
+    sheet.line("finished", exact_time(&run.finished_at, zone));
+    let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
+    let mut text = sheet.to_string();
+    if !of_workflow.is_empty() {
+        text = format!("{text}\n{}", workflow_steps(of_workflow, zone));
+    }
+    for step in of_workflow {
+        let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };
+        text = format!("{text}\n{}", items(&matrix.items, zone));
+        if matrix.next_cursor.is_some() {
+            let step = or_empty(&step.name);
+            text = format!("{text}`escapement run show {} --step {step}` lists all hosts\n", run.id);
+        }
+    }
+    if !of_chain.is_empty() {
+        text = format!("{text}\n{}", steps(of_chain, zone));
+    }
+    text
+}
+
+fn workflow_steps(steps: &[Step], zone: Zone) -> String {
+    let finished = format!("FINISHED ({})", zone.name());
+    let mut table = Table::new(["STEP", "NEEDS", "STATUS", &finished, "EXECUTION", "DETAIL"]).narrowing(&[
+        Narrow::Below("DETAIL"),
+        Narrow::Below("EXECUTION"),
+        Narrow::NoYear("FINISHED"),
+        Narrow::Cut("NEEDS"),
+    ]);
+    for step in steps {
+        let detail = step.error.clone().or_else(|| step.reason.clone());
+        table.row([
+            or_empty(&step.name),
+            if step.needs.is_empty() { "-".into() } else { step.needs.join(", ") },
+            step.status.as_ref().map_or_else(|| "not reached".into(), ToString::to_string),
+            short_time(&step.finished_at, zone),
+            or_dash(&step.execution_id),
+            shortened(&detail.or_else(|| step.matrix.as_ref().map(item_counts)).unwrap_or_default()),
+        ]);
+    }
+    table.to_string()
+}
+
+fn item_counts(matrix: &MatrixProgress) -> String {
+    let mut counts: Vec<String> =
+        matrix.counts.iter().map(|(status, count)| format!("{count} {status}")).collect();
+    if matrix.not_started > 0 {
+        counts.push(format!("{} not started", matrix.not_started));
+    }
+    let noun = if are_hosts(&matrix.items) { "hosts" } else { "items" };
+    if counts.is_empty() { "no items".into() } else { format!("{noun}: {}", counts.join(", ")) }
+}
+
+fn matrix_label(item: &MatrixItem) -> String {
+    item.matrix.as_deref().map(|item| item_label(item.get())).unwrap_or_default()
+}
+
+/// Whether the items are those of a step that runs on each host.
+fn are_hosts(items: &[MatrixItem]) -> bool {
+    items.first().is_some_and(|item| {
+        item.host.is_some() && matrix_label(item).strip_prefix("host=") == item.host.as_deref()
+    })
+}
+
+fn items(items: &[MatrixItem], zone: Zone) -> String {
+    if items.is_empty() {
+        return "no items\n".into();
+    }
+    let finished = format!("FINISHED ({})", zone.name());
+    let are_hosts = are_hosts(items);
+    let mut table = if are_hosts {
+        Table::new([">ITEM", "HOST", "STATUS", &finished, "EXECUTION", "DETAIL"]).narrowing(&[
+            Narrow::Below("DETAIL"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+        ])
+    } else {
+        Table::new([">ITEM", "MATRIX", "STATUS", &finished, "EXECUTION", "ERROR"]).narrowing(&[
+            Narrow::Below("ERROR"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+            Narrow::Cut("MATRIX"),
+        ])
+    };
+    for item in items {
+        table.row([
+            item.index.to_string(),
+            if are_hosts { or_empty(&item.host) } else { matrix_label(item) },
+            item.status.to_string(),
+            short_time(&item.finished_at, zone),
+            item.execution_id.clone(),
+            shortened(item.error.as_deref().or(item.reason.as_deref()).unwrap_or_default()),
+        ]);
+    }
+    table.to_string()
+}
+
+fn steps(steps: &[Step], zone: Zone) -> String {
+    let named = |step: &Step| step.task_name.as_ref().unwrap_or(&step.task_id).clone();
+    let names: BTreeMap<&String, String> =
+        steps.iter().map(|step| (&step.task_id, named(step))).collect_tree();
+    let finished = format!("FINISHED ({})", zone.name());
+    let mut table = Table::new([">STEP", "TASK", "AFTER", "STATUS", &finished, "EXECUTION", "REASON"])
+        .narrowing(&[
+            Narrow::Below("REASON"),
+            Narrow::Below("EXECUTION"),
+            Narrow::NoYear("FINISHED"),
+            Narrow::Cut("AFTER"),
+            Narrow::Cut("TASK"),
+        ]);
+    for (number, step) in (1..).zip(steps) {
+        let after: Vec<&str> =
+            step.after.iter().map(|task| names.get(task).unwrap_or(task).as_str()).collect();
+        table.row([
+            format!("{number}"),
+            named(step),
+            if after.is_empty() { "-".into() } else { after.join(", ") },
+            step.status.as_ref().map_or_else(|| "not reached".into(), ToString::to_string),
+            short_time(&step.finished_at, zone),
+            or_dash(&step.execution_id),
+            shortened(&or_empty(&step.reason)),
+        ]);
+    }
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono_tz::Tz;
+    use escapement_client::fixtures::read;
+
+    use super::*;
+
+    #[test]
+    fn steps_are_listed_in_order_with_their_predecessors() {
+        let run: Vec<Step> = read(json!([
+            {"task_id": "t1", "task_name": "build", "execution_id": "e1", "status": "succeeded",
+             "finished_at": "2026-03-01T00:00:01.000Z", "reason": null, "after": []},
+            {"task_id": "t2", "task_name": "deploy", "execution_id": null, "status": null,
+             "finished_at": null, "reason": null, "after": ["t1", "gone"]}]));
+        let expected = "\
+STEP  TASK    AFTER        STATUS       FINISHED (UTC)       EXECUTION  REASON
+   1  build   -            succeeded    2026-03-01 00:00:01  e1
+   2  deploy  build, gone  not reached  -                    -
+";
+        assert_eq!(steps(&run, Zone(Tz::UTC)), expected);
+    }
+}

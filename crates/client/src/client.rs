@@ -1,0 +1,443 @@
+//! The CLI's HTTP client, with a bounded number of retries for idempotent requests.
+//!
+//! Invariant: a request that is not idempotent is sent once. Does not contain: redirects, cookies, or
+//! knowledge of what requests mean.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use escapement_responses::List;
+use escapement_responses::cluster::Cluster;
+use escapement_security::certificates;
+use escapement_telemetry::keepalive::with_keepalive;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
+use reqwest::{Method, StatusCode, Url};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::availability::Obstacle;
+use crate::connection::{Connection, is_loopback};
+use crate::event_stream::EventStream;
+use crate::failure::{Failure, with_causes};
+use crate::problem::Problem;
+use crate::response::ApiResponse;
+use crate::system::{self, Stopwatch};
+
+/// The largest page of a list.
+const PAGE_ITEMS_MAX: u32 = 1_000;
+/// Default response timeout.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum retries when a node is busy.
+const RETRIES_MAX: u32 = 4;
+/// Upper bound on the `Retry-After` delay.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+/// How long to wait for a response before checking the node's status.
+const STATUS_CHECK_DELAY: Duration = Duration::from_millis(300);
+/// Interval between status checks.
+const STATUS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the majority must be missing before a request is abandoned. A busy node may miss a single check.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An API request. Start with the constructor for its method, then chain the builder methods.
+#[derive(Clone, Debug)]
+pub struct Request {
+    method: Method,
+    path: Vec<String>,
+    query: Vec<(&'static str, String)>,
+    headers: HeaderMap,
+    body: Option<String>,
+    idempotent: bool,
+    timeout: Duration,
+}
+
+impl Request {
+    fn new<T: AsRef<str>>(method: Method, idempotent: bool, path: impl IntoIterator<Item = T>) -> Self {
+        let path = path.into_iter().map(|segment| segment.as_ref().to_owned()).collect();
+        let query = Vec::new();
+        let headers = HeaderMap::new();
+        let body = None;
+        Self { method, path, query, headers, body, idempotent, timeout: RESPONSE_TIMEOUT }
+    }
+
+    /// A GET request.
+    pub fn get<T: AsRef<str>>(path: impl IntoIterator<Item = T>) -> Self {
+        Self::new(Method::GET, true, path)
+    }
+
+    /// A PUT request.
+    pub fn put<T: AsRef<str>>(path: impl IntoIterator<Item = T>) -> Self {
+        Self::new(Method::PUT, true, path)
+    }
+
+    /// A PATCH request.
+    pub fn patch<T: AsRef<str>>(path: impl IntoIterator<Item = T>) -> Self {
+        Self::new(Method::PATCH, true, path)
+    }
+
+    /// A DELETE request.
+    pub fn delete<T: AsRef<str>>(path: impl IntoIterator<Item = T>) -> Self {
+        Self::new(Method::DELETE, true, path)
+    }
+
+    /// A POST request, which is not retried by default.
+    pub fn post<T: AsRef<str>>(path: impl IntoIterator<Item = T>) -> Self {
+        Self::new(Method::POST, false, path)
+    }
+
+    /// Marks the request as safe to retry.
+    pub fn idempotent(mut self) -> Self {
+        self.idempotent = true;
+        self
+    }
+
+    /// Adds a fresh idempotency key.
+    pub fn with_fresh_key(self) -> Result<Self, Failure> {
+        self.key(&system::fresh_id().to_string())
+    }
+
+    /// Sets the idempotency key, so that the node recognizes retries.
+    pub fn key(self, key: &str) -> Result<Self, Failure> {
+        Ok(self.header("idempotency-key", key)?.idempotent())
+    }
+
+    /// Adds a header.
+    pub fn header(mut self, name: &'static str, value: &str) -> Result<Self, Failure> {
+        let value = HeaderValue::from_str(value).map_err(|_| {
+            Failure::Usage(format!(
+                "cannot send {name}: it contains a line break or another control character"
+            ))
+        })?;
+        self.headers.insert(HeaderName::from_static(name), value);
+        Ok(self)
+    }
+
+    /// Adds a query parameter if `value` is set.
+    pub fn query(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
+        self.query.extend(value.map(|value| (name, value.to_string())));
+        self
+    }
+
+    /// Sets the JSON body.
+    pub fn body(mut self, body: impl Into<String>) -> Self {
+        self.body = Some(body.into());
+        self
+    }
+
+    /// Serializes a request type as the body.
+    pub fn json(self, body: &impl Serialize) -> Result<Self, Failure> {
+        Ok(self.body(serde_json::to_string(body).map_err(Failure::stopped)?))
+    }
+
+    /// Wraps text that was received for this request.
+    pub fn response(&self, body: String) -> ApiResponse {
+        ApiResponse { request: format!("{} /{}", self.method, self.path.join("/")), body }
+    }
+
+    /// Sets the response timeout.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    fn url(&self, address: &Url) -> Url {
+        let mut url = address.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().extend(&self.path);
+        }
+        if !self.query.is_empty() {
+            url.query_pairs_mut().extend_pairs(&self.query);
+        }
+        url
+    }
+}
+
+/// A client for one node.
+#[derive(Clone)]
+pub struct Client {
+    http: reqwest::Client,
+    address: Url,
+    read_only: bool,
+    checks_status: bool,
+}
+
+impl Client {
+    /// Creates a client for a node.
+    ///
+    /// # Errors
+    /// [`Failure`] if the token is not a valid header value or TLS cannot be set up.
+    pub fn new(connection: &Connection) -> Result<Self, Failure> {
+        // This fails only if a provider is already installed, which then stays.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut headers = HeaderMap::new();
+        if let Some(token) = &connection.token {
+            let mut value = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+                Failure::Usage("the token contains a line break or another control character".into())
+            })?;
+            value.set_sensitive(true);
+            headers.insert(AUTHORIZATION, value);
+        }
+        let builder = with_keepalive(reqwest::Client::builder())
+            .default_headers(headers)
+            .connect_timeout(RESPONSE_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none())
+            .retry(reqwest::retry::never());
+        let builder = if is_loopback(&connection.address) { builder.no_proxy() } else { builder };
+        let builder = match &connection.ca_file {
+            Some(path) => {
+                let found = certificates(path).map_err(|error| Failure::caused_by(&error))?;
+                let found: Result<Vec<_>, _> =
+                    found.iter().map(|certificate| reqwest::Certificate::from_der(certificate)).collect();
+                builder.tls_certs_merge(found.map_err(|error| Failure::caused_by(&error))?)
+            }
+            // Minimal containers have no root certificates, and a client that loads them fails to start
+            // there.
+            None if connection.address.scheme() == "http" => builder.tls_certs_only([]),
+            None => builder,
+        };
+        let http = builder.build().map_err(|error| {
+            Failure::stopped(format!("cannot start an HTTP client: {}", with_causes(&error)))
+        })?;
+        Ok(Self {
+            http,
+            address: connection.address.clone(),
+            read_only: connection.read_only,
+            checks_status: false,
+        })
+    }
+
+    /// Abandons a slow request as soon as the node's status shows that it cannot succeed. Not for benchmarks,
+    /// which the extra requests would disturb.
+    pub(crate) fn with_status_checks(self) -> Self {
+        Self { checks_status: true, ..self }
+    }
+
+    /// Returns a client for another node of the same cluster, given its advertised API address.
+    pub fn at(&self, api: &str) -> Option<Self> {
+        let address = Url::parse(&format!("{}://{api}", self.address.scheme())).ok()?;
+        Some(Self { address, ..self.clone() })
+    }
+
+    /// Sends a request, and retries if the node is busy and the request is idempotent.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response.
+    pub async fn execute(&self, request: &Request) -> Result<ApiResponse, Failure> {
+        Ok(request.response(text(&self.execute_for_bytes(request).await?)))
+    }
+
+    /// Like [`Client::execute`], and deserializes the response.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response of this type.
+    pub async fn fetch<T: DeserializeOwned>(&self, request: &Request) -> Result<T, Failure> {
+        self.execute(request).await?.parse()
+    }
+
+    /// Fetches the items of all pages of a list.
+    ///
+    /// # Errors
+    /// As [`Client::fetch`].
+    pub async fn fetch_all<T: DeserializeOwned>(&self, request: &Request) -> Result<Vec<T>, Failure> {
+        let mut items = Vec::new();
+        let mut cursor = None;
+        loop {
+            let request = request.clone().query("limit", Some(PAGE_ITEMS_MAX)).query("cursor", cursor);
+            let page: List<T> = self.fetch(&request).await?;
+            items.extend(page.items);
+            cursor = page.next_cursor;
+            if cursor.is_none() {
+                return Ok(items);
+            }
+        }
+    }
+
+    /// Like [`Client::execute`], for a binary response.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response.
+    pub async fn execute_for_bytes(&self, request: &Request) -> Result<Bytes, Failure> {
+        self.await_with_status_checks(request, self.execute_with_retries(request)).await
+    }
+
+    async fn execute_with_retries(&self, request: &Request) -> Result<Bytes, Failure> {
+        let mut retries = 0;
+        let mut unknown_outcome = None;
+        loop {
+            let (status, wait, body) =
+                self.send(request).await.map_err(|error| unknown_outcome.take().unwrap_or(error))?;
+            if status.is_success() {
+                return Ok(body);
+            }
+            let busy =
+                status == StatusCode::SERVICE_UNAVAILABLE && request.idempotent && retries < RETRIES_MAX;
+            let refused = Failure::Refused(Box::new(
+                Problem::read(status.as_u16(), &text(&body)).for_path(&request.path),
+            ));
+            let Some(wait) = wait.filter(|_| busy) else {
+                // A retry that had no effect says nothing about an earlier try whose outcome is unknown.
+                return Err(unknown_outcome.filter(|_| status.is_server_error()).unwrap_or(refused));
+            };
+            if request.method != Method::GET && refused.is_outcome_unknown() {
+                unknown_outcome = Some(refused);
+            }
+            tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
+            retries += 1;
+        }
+    }
+
+    /// Waits for a response, unless the node's status shows that none will come.
+    async fn await_with_status_checks<T>(
+        &self,
+        request: &Request,
+        response: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        // The status needs no majority, and a node may receive the request to remove itself.
+        let is_cluster_request = request.path.get(1).is_some_and(|part| part == "cluster");
+        if !self.checks_status || is_cluster_request && matches!(request.method, Method::GET | Method::DELETE)
+        {
+            return response.await;
+        }
+        let response = tokio::select! {
+            biased;
+            response = response => response,
+            obstacle = self.obstacle() => return Err(obstacle.failure(request.method != Method::GET)),
+        };
+        if matches!(&response, Err(Failure::Refused(problem)) if problem.code == "not_member") {
+            // The status has the members' addresses. The rejection proves that nothing was changed.
+            let status = tokio::time::timeout(STATUS_CHECK_DELAY + MAJORITY_TIMEOUT, self.obstacle()).await;
+            if let Ok(removed @ Obstacle::Removed { .. }) = status {
+                return Err(removed.failure(false));
+            }
+        }
+        response
+    }
+
+    /// Resolves only when waiting has become pointless.
+    async fn obstacle(&self) -> Obstacle {
+        let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
+        let mut missing_since: Option<Stopwatch> = None;
+        tokio::time::sleep(STATUS_CHECK_DELAY).await;
+        loop {
+            let started = Stopwatch::start();
+            let reported = self.send(&status).await.ok();
+            let reported = reported.and_then(|(_, _, body)| serde_json::from_slice::<Cluster>(&body).ok());
+            match reported.as_ref().and_then(Obstacle::of) {
+                Some(removed @ Obstacle::Removed { .. }) => return removed,
+                Some(missing) => {
+                    if missing_since.get_or_insert(started).elapsed() >= MAJORITY_TIMEOUT {
+                        return missing;
+                    }
+                }
+                None => missing_since = None,
+            }
+            tokio::time::sleep(STATUS_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Sends a request once and returns the response, whatever its status.
+    ///
+    /// # Errors
+    /// [`Failure::Unreachable`] and [`Failure::NoResponse`].
+    pub async fn execute_once(
+        &self,
+        request: &Request,
+    ) -> Result<(StatusCode, Option<Duration>, String), Failure> {
+        let (status, wait, body) = self.send(request).await?;
+        Ok((status, wait, text(&body)))
+    }
+
+    /// Opens an event stream. The timeout applies only to the response head.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response.
+    pub async fn open(&self, request: &Request) -> Result<EventStream, Failure> {
+        Ok(EventStream::new(self.begin(request).await?))
+    }
+
+    /// Starts a streaming response. The timeout applies only to the response head.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response.
+    pub async fn begin(&self, request: &Request) -> Result<reqwest::Response, Failure> {
+        self.await_with_status_checks(request, self.receive_head(request)).await
+    }
+
+    async fn receive_head(&self, request: &Request) -> Result<reqwest::Response, Failure> {
+        let opening = self.builder(request)?.send();
+        let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
+            let address = self.address.as_str().trim_end_matches('/').to_owned();
+            return Err(Failure::NoResponse { address, reason: "timed out".into() });
+        };
+        let response = response.map_err(|error| self.failure(&error))?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = response.bytes().await.map_err(|error| self.failure(&error))?;
+        Err(Failure::Refused(Box::new(Problem::read(status.as_u16(), &text(&body)).for_path(&request.path))))
+    }
+
+    fn builder(&self, request: &Request) -> Result<reqwest::RequestBuilder, Failure> {
+        if self.read_only && request.method != Method::GET {
+            return Err(Failure::Usage("--watch only works with read-only commands".into()));
+        }
+        let url = request.url(&self.address);
+        let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
+        Ok(match &request.body {
+            Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
+            None => builder,
+        })
+    }
+
+    async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
+        let sending = self.builder(request)?.timeout(request.timeout).send();
+        let response = sending.await.map_err(|error| self.failure(&error))?;
+        let status = response.status();
+        let wait = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let body = response.bytes().await.map_err(|error| self.failure(&error))?;
+        Ok((status, wait.map(Duration::from_secs), body))
+    }
+
+    fn failure(&self, error: &reqwest::Error) -> Failure {
+        let address = self.address.as_str().trim_end_matches('/').to_owned();
+        if error.is_timeout() && !error.is_connect() {
+            return Failure::NoResponse { address, reason: "timed out".into() };
+        }
+        let reason = root_cause(error);
+        // The reply of a server without TLS is not a valid TLS record.
+        if reason.contains("InvalidContentType") {
+            let advice = format!("use --address {}", address.replacen("https:", "http:", 1));
+            return Failure::stopped(format!("cannot reach {address}: it does not speak TLS")).advise(advice);
+        }
+        match error.is_connect() {
+            true => Failure::Unreachable { address, reason },
+            false => Failure::NoResponse { address, reason },
+        }
+    }
+}
+
+fn text(body: &[u8]) -> String {
+    String::from_utf8_lossy(body).into_owned()
+}
+
+/// The innermost cause, which is the operating system's error.
+fn root_cause(error: &reqwest::Error) -> String {
+    if error.is_timeout() {
+        return "timed out".into();
+    }
+    let mut cause = error.source();
+    let mut text = "the connection failed".to_owned();
+    while let Some(inner) = cause {
+        text = match inner.downcast_ref::<std::io::Error>().map(std::io::Error::kind) {
+            Some(std::io::ErrorKind::ConnectionRefused) => "connection refused".into(),
+            _ => inner.to_string(),
+        };
+        cause = inner.source();
+    }
+    text
+}
+
+#[cfg(test)]
+#[path = "client_tests.rs"]
+mod tests;

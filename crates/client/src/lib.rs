@@ -1,0 +1,71 @@
+//! What every command needs: the common options, a client for the API, failures with their exit status, and output
+//! for terminals and scripts. The CLI, the agent and the benchmarks build on it.
+//!
+//! Invariant: text that other users wrote reaches a terminal only through `terminal`. Does not contain: commands.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
+
+#[doc(hidden)]
+pub mod availability;
+#[doc(hidden)]
+pub mod client;
+#[doc(hidden)]
+pub mod colour;
+#[doc(hidden)]
+pub mod connection;
+#[doc(hidden)]
+pub mod event_stream;
+#[doc(hidden)]
+pub mod failure;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod fixtures;
+#[doc(hidden)]
+pub mod format;
+#[doc(hidden)]
+pub mod problem;
+#[doc(hidden)]
+pub mod progress;
+#[doc(hidden)]
+pub mod response;
+#[doc(hidden)]
+pub mod screen;
+#[doc(hidden)]
+pub mod system;
+#[doc(hidden)]
+pub mod table;
+#[doc(hidden)]
+pub mod terminal;
+#[doc(hidden)]
+pub mod zone;
+
+use clap::ValueEnum;
+
+use self::client::Client;
+use self::connection::ConnectionOptions;
+use self::failure::Failure;
+
+/// Runs `work` with a client for the selected node.
+#[doc(hidden)]
+pub fn with_client<T>(
+    options: &ConnectionOptions,
+    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let connection = options.resolve()?;
+    runtime()?.block_on(async { work(Client::new(&connection)?.with_status_checks()).await })
+}
+
+/// One thread is enough for a client.
+#[doc(hidden)]
+pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::stopped(format!("cannot start: {error}")))
+}
+
+/// A value's name on the command line and in the API.
+#[doc(hidden)]
+pub fn value_name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
+}

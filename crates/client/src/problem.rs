@@ -1,0 +1,179 @@
+//! Formats an API error (RFC 9457) for people: what was rejected, which fields, and what to do next.
+//!
+//! Invariant: any response, even a proxy's error page, becomes a problem. Nothing here fails.
+
+use escapement_responses::problem::FieldError;
+use serde::Deserialize;
+
+use crate::table::visible;
+
+/// Maximum characters shown of a response that is not a problem document, such as a proxy's page.
+const FOREIGN_CHARS_MAX: usize = 200;
+
+/// An API error response.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Deserialize)]
+#[serde(default)]
+pub struct Problem {
+    pub title: String,
+    pub detail: String,
+    pub code: String,
+    pub correlation_id: String,
+    pub errors: Vec<FieldError>,
+    /// The response's HTTP status.
+    #[serde(skip)]
+    pub status: u16,
+    /// The collection that the request addressed: the path segment after `api`.
+    #[serde(skip)]
+    pub collection: String,
+}
+
+impl Problem {
+    /// Parses the body of an error response.
+    pub fn read(status: u16, body: &str) -> Self {
+        let mut problem: Self = serde_json::from_str(body).unwrap_or_else(|_| Self {
+            detail: visible(&body.trim().chars().take(FOREIGN_CHARS_MAX).collect::<String>()),
+            ..Self::default()
+        });
+        problem.status = status;
+        problem
+    }
+
+    /// Records the request's path, so that the advice can name the commands of that resource.
+    pub(crate) fn for_path(self, path: &[String]) -> Self {
+        Self { collection: path.get(1).cloned().unwrap_or_default(), ..self }
+    }
+
+    /// Returns the reason, with a line for each field, for standard error.
+    pub fn reason(&self) -> String {
+        let title = if self.title.is_empty() {
+            format!("the node returned status {}", self.status)
+        } else {
+            self.title.clone()
+        };
+        let is_repeated = matches!(&self.errors[..], [only] if self.detail.ends_with(&only.detail));
+        let mut text =
+            if self.detail.is_empty() || is_repeated { title } else { format!("{title}: {}", self.detail) };
+        for error in &self.errors {
+            let separator = if error.pointer.is_empty() { "" } else { ": " };
+            text.push_str(&format!("\n  {}{separator}{}", error.pointer, error.detail));
+        }
+        if self.status >= 500 && !self.correlation_id.is_empty() {
+            text.push_str(&format!("\n  correlation id {}", self.correlation_id));
+        }
+        text.split('\n').map(visible).collect::<Vec<_>>().join("\n")
+    }
+
+    /// Returns advice on what to do next, if any.
+    pub fn advice(&self) -> Option<&'static str> {
+        Some(match self.status {
+            400 | 422 if self.errors.is_empty() => "correct it and send it again",
+            400 | 422 => "correct the fields named above and send it again",
+            401 => {
+                "pass a token with --token-file or ESCAPEMENT_TOKEN; a development node writes one to ./data/admin.token, \
+                 and `escapement token mint` makes one with the cluster's key"
+            }
+            403 if self.detail.contains("(not_requester)") => "ask another person to approve it",
+            403 => "use a token with that role: `escapement token mint --role …`",
+            404 if self.code == "no_such_timer" => "see what is pending with `escapement timer list TASK`",
+            409 if self.code == "timer_fired" => "check it with `escapement execution show ID`",
+            404 => return self.not_found_advice(),
+            409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",
+            409 if self.code == "task_awaited" => {
+                "delete those tasks first, or let them run after others: `task update`"
+            }
+            409 => return self.conflict_advice(),
+            412 => {
+                "it was changed concurrently: `show` it, merge the changes, and update with its new version"
+            }
+            413 => "send a smaller request",
+            429 | 503 => "try again in a moment; `escapement cluster status` shows whether there is a leader",
+            502 if self.detail.contains("email.server") => return None,
+            502 => "check the destination, and that the nodes may reach it (`execution.egress_allow`)",
+            500..=599 => {
+                "search the node's log for the correlation id; `escapement cluster status` shows the nodes"
+            }
+            _ => return None,
+        })
+    }
+
+    fn not_found_advice(&self) -> Option<&'static str> {
+        Some(match &*self.collection {
+            "alerts" => "see what exists with `escapement alert list`",
+            "hooks" => "see what exists with `escapement hook list`",
+            "api-keys" => "see what exists with `escapement token list`",
+            "calendars" => "see what exists with `escapement calendar list`",
+            "cluster" => "see what exists with `escapement cluster status`",
+            "executions" | "runs" => "see what exists with `escapement execution list`",
+            "legal-holds" => "see what exists with `escapement legal-hold list`",
+            "limits" => "see what exists with `escapement limit list`",
+            "notifications" => "see what exists with `escapement notification list`",
+            "pools" => "see what exists with `escapement pool list`",
+            "queues" => "see what exists with `escapement queue list`",
+            "scheduled-tasks" => "see what exists with `escapement task list`",
+            "secrets" => "see what exists with `escapement secret list`",
+            _ => return None,
+        })
+    }
+
+    fn conflict_advice(&self) -> Option<&'static str> {
+        Some(match &*self.collection {
+            "cluster" => "check the current state with `escapement cluster status`",
+            "executions" => "check its current state with `escapement execution show ID`",
+            "runs" => "check its current state with `escapement run show ID`",
+            "scheduled-tasks" => "check its current state with `escapement task show ID`",
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_field_is_named_with_its_pointer() {
+        let body = r#"{"type":"about:blank","title":"Invalid task","status":422,"detail":"2 fields are wrong","code":"invalid",
+            "correlation_id":"c","errors":[{"pointer":"/trigger/expression","detail":"minute 61"},{"pointer":"/name","detail":"empty"}]}"#;
+        let problem = Problem::read(422, body);
+        assert_eq!(
+            problem.reason(),
+            "Invalid task: 2 fields are wrong\n  /trigger/expression: minute 61\n  /name: empty"
+        );
+        assert_eq!(problem.advice(), Some("correct the fields named above and send it again"));
+    }
+
+    #[test]
+    fn a_single_invalid_field_is_reported_once() {
+        let body =
+            r#"{"title":"Invalid content","detail":"empty","errors":[{"pointer":"/name","detail":"empty"}]}"#;
+        assert_eq!(Problem::read(422, body).reason(), "Invalid content\n  /name: empty");
+    }
+
+    #[test]
+    fn the_advice_names_a_command_of_the_requested_resource() {
+        let advice = |status, collection: &str| {
+            Problem::read(status, "").for_path(&["api".into(), collection.into()]).advice()
+        };
+        assert_eq!(advice(404, "pools"), Some("see what exists with `escapement pool list`"));
+        assert_eq!(advice(409, "runs"), Some("check its current state with `escapement run show ID`"));
+        assert_eq!(advice(409, "pools"), None);
+    }
+
+    #[test]
+    fn a_server_error_shows_its_correlation_id() {
+        let problem = Problem::read(500, r#"{"title":"Internal error","correlation_id":"abc"}"#);
+        assert_eq!(problem.reason(), "Internal error\n  correlation id abc");
+    }
+
+    #[test]
+    fn a_foreign_response_is_truncated() {
+        let problem = Problem::read(502, &format!("<html>\u{1b}[2J{}", "x".repeat(1_000)));
+        assert!(
+            problem.reason().starts_with("the node returned status 502: <html>\\u{1b}[2Jxxx"),
+            "{}",
+            problem.reason()
+        );
+        assert!(problem.reason().len() < 300);
+        assert_eq!(Problem::read(404, "").reason(), "the node returned status 404");
+    }
+}

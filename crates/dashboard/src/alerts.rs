@@ -1,0 +1,184 @@
+//! The alerts page: alert rules and their active alerts.
+
+use askama::Template;
+use escapement_domain::alert::AlertFinding;
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::words::Words as _;
+use escapement_security::Permission;
+use escapement_service::alerts::{AlertMetric, AlertRule};
+use escapement_service::{AlertView, Caller, Consistency};
+
+use super::csv::{Rows, optional_cell as cell, table};
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::{LIST_BYTES_MAX, Pager, excerpt, html_bytes};
+use super::settings::Setting as _;
+use super::settings::alert_rules::AlertRules;
+
+/// The alerts of a rule that the list of all rules shows.
+const ALERTS_PER_RULE_MAX: usize = 5;
+const ALERT_MARKUP_BYTES: usize = 350;
+const CSV_HEAD: &str = "alert,figure,limit,raised_since,reason,task_id,execution_id";
+
+#[derive(Template)]
+#[template(path = "alerts.html")]
+struct AlertsPage {
+    frame: Frame,
+    headline: String,
+    notice: Option<String>,
+    pager: Pager,
+    /// The address of the list that is paged: the rules, or the alerts of one.
+    list: String,
+    may_manage: bool,
+    rules: Vec<RuleRow>,
+}
+
+struct RuleRow {
+    path: String,
+    name: String,
+    /// The rule's metric and threshold.
+    about: String,
+    raised: Vec<ActiveAlert>,
+    more_raised: usize,
+}
+
+/// An active alert.
+pub(crate) struct ActiveAlert {
+    pub(crate) rule: String,
+    pub(crate) reason: String,
+    pub(crate) since: DisplayTime,
+    /// The affected execution and the name of its task.
+    pub(crate) run: Option<(String, String)>,
+}
+
+impl ActiveAlert {
+    fn html_bytes(&self) -> usize {
+        ALERT_MARKUP_BYTES
+            + html_bytes(&self.reason)
+            + self.run.as_ref().map_or(0, |(_, task)| html_bytes(task))
+    }
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
+    let rule_row = |view: AlertView| RuleRow {
+        name: view.name.to_string(),
+        path: AlertRules::KIND.path(&view.name),
+        about: about(&view.rule),
+        raised: raised_by(&view, &visitor),
+        more_raised: 0,
+    };
+    let mut rules: Vec<RuleRow> = found.into_iter().map(rule_row).collect();
+    rules.sort_by_key(|rule| rule.raised.is_empty());
+    let raised = rules.iter().filter(|rule| !rule.raised.is_empty()).count();
+    let headline = match (rules.len(), raised) {
+        (0, _) => "No alert rules".into(),
+        (_, 0) => "All metrics are within their thresholds".into(),
+        (all, raised) => format!("{raised} of {} raised", counted(all, "alert", "alerts")),
+    };
+    let chosen = visitor.call.parameters()?.text("rule");
+    let (pager, list) = if let Some(place) = rules.iter().position(|rule| Some(&rule.name) == chosen.as_ref())
+    {
+        rules = vec![rules.swap_remove(place)];
+        let pager = Pager::cut_to_bytes(
+            &visitor,
+            "page",
+            &mut rules[0].raised,
+            LIST_BYTES_MAX,
+            ActiveAlert::html_bytes,
+        );
+        (pager, format!("/alerts?rule={}", rules[0].name))
+    } else {
+        for rule in &mut rules {
+            rule.more_raised = rule.raised.len().saturating_sub(ALERTS_PER_RULE_MAX);
+            rule.raised.truncate(ALERTS_PER_RULE_MAX);
+        }
+        let pager = Pager::cut_to_bytes(&visitor, "page", &mut rules, LIST_BYTES_MAX, |rule| {
+            let alerts: usize = rule.raised.iter().map(ActiveAlert::html_bytes).sum();
+            7 * rule.name.len() + html_bytes(&rule.about) + alerts
+        });
+        (pager, "/alerts".into())
+    };
+    let page = AlertsPage {
+        frame: Frame::new("Alerts", "Alerts", &visitor),
+        headline,
+        notice: AlertRules::KIND.notice(&visitor),
+        pager,
+        list,
+        may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
+        rules,
+    };
+    Ok(visitor.show(&page))
+}
+
+/// Returns the active alerts. Reads locally, so the page must already have made a linearizable read.
+pub(crate) async fn raised(visitor: &Visitor) -> Result<Vec<ActiveAlert>, PageError> {
+    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+    let found = visitor.call.service.alert_service().alerts(&caller).await?;
+    Ok(found.iter().flat_map(|view| raised_by(view, visitor)).collect())
+}
+
+fn raised_by(view: &AlertView, visitor: &Visitor) -> Vec<ActiveAlert> {
+    let now = visitor.call.service.now();
+    let raise = |(since, finding, task): &(Timestamp, AlertFinding, Option<String>)| ActiveAlert {
+        rule: view.name.to_string(),
+        reason: visitor.zone.localize(&finding.reason),
+        since: visitor.zone.relative(now, *since),
+        run: finding
+            .about
+            .map(|(_, run)| (run.to_string(), task.clone().unwrap_or_else(|| "a deleted task".into()))),
+    };
+    view.raised.iter().map(raise).collect()
+}
+
+/// One row per active alert, and one per rule without any.
+pub(crate) async fn csv(visitor: Visitor) -> Page {
+    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
+    let mut rows = Rows::new();
+    for view in &found {
+        let limit = view.rule.limit.map(|limit| view.rule.shown(limit));
+        let rule = [view.name.to_string(), view.rule.figure.word().to_owned(), cell(limit)];
+        let row = |cells: [String; 4]| rule.iter().cloned().chain(cells).collect::<Vec<_>>();
+        if view.raised.is_empty() {
+            rows.push(row(Default::default()));
+        }
+        rows.extend(view.raised.iter().map(|(since, finding, _)| {
+            let (task, run) = finding.about.unzip();
+            row([since.to_string(), finding.reason.to_string(), cell(task), cell(run)])
+        }));
+    }
+    Ok(table("alerts", CSV_HEAD, &rows))
+}
+
+pub(crate) fn metric_label(metric: AlertMetric) -> &'static str {
+    match metric {
+        AlertMetric::FailureRate => "Failure rate",
+        AlertMetric::Lateness => "Start lateness",
+        AlertMetric::Duration => "Execution duration",
+        AlertMetric::QueueTime => "Time in the queue",
+        AlertMetric::RunningTime => "Current running time",
+        AlertMetric::DiskFree => "Free space on the fullest disk",
+        AlertMetric::DiskFullIn => "Time until a disk is full",
+        AlertMetric::QueueLength => "Executions waiting for a worker",
+        AlertMetric::QueueAge => "Longest wait for a worker",
+    }
+}
+
+/// Describes a rule's metric and threshold.
+fn about(rule: &AlertRule) -> String {
+    let labels = rule.tasks.labels.iter().map(|(name, value)| format!("{name}={value}"));
+    let kinds = rule.tasks.kinds.iter().map(|kind| kind.word().to_owned());
+    let queue = rule.queue.iter().map(|queue| format!("queue {queue}"));
+    let parts: Vec<String> =
+        rule.tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
+    let of = if parts.is_empty() { String::new() } else { format!(" ({})", excerpt(parts.join(", "))) };
+    format!("{}{of}: {}", metric_label(rule.figure), limit(rule))
+}
+
+fn limit(rule: &AlertRule) -> String {
+    match (rule.figure, rule.limit.map(|limit| rule.shown(limit))) {
+        (_, None) => "within the usual range".into(),
+        (AlertMetric::DiskFree | AlertMetric::DiskFullIn, Some(limit)) => format!("at least {limit}"),
+        (_, Some(limit)) => format!("at most {limit}"),
+    }
+}

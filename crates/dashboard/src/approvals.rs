@@ -1,0 +1,186 @@
+//! The pages of approvals: those that wait, and one with everything that a decision on it covers.
+
+use actix_web::http::StatusCode;
+use actix_web::web::Form;
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_domain::response::Rejection;
+use escapement_domain::workflow::WorkflowRejection;
+use escapement_formats::json;
+use escapement_service::workflows::approval_input::decision;
+use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact, WaitingApproval};
+use escapement_service::{Caller, Consistency, ServiceError};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, PageError, Visitor, see_other};
+use super::paging::{ROWS_MAX, first_row};
+
+#[derive(Template)]
+#[template(path = "approvals.html")]
+struct ApprovalsPage {
+    frame: Frame,
+    headline: String,
+    rows: Vec<ApprovalRow>,
+    next: Option<String>,
+}
+
+struct ApprovalRow {
+    id: String,
+    task_name: String,
+    step: String,
+    requesters: String,
+    approvers: String,
+    may_approve: bool,
+    since: DisplayTime,
+    expires: Option<DisplayTime>,
+}
+
+#[derive(Template)]
+#[template(path = "approval.html")]
+struct ApprovalPage {
+    frame: Frame,
+    row: ApprovalRow,
+    task: String,
+    task_version: u32,
+    run: String,
+    later_steps: String,
+    parameters: Vec<(String, String)>,
+    artifacts: Vec<ReviewedArtifact>,
+    artifact_count: usize,
+    /// The path of the next artifacts.
+    next: Option<String>,
+    comment: String,
+    comment_error: String,
+    digest: String,
+    /// Why the user may not approve; empty if they may.
+    refusal: String,
+    may_reject: bool,
+}
+
+/// The form of a decision. It carries the digest of what its page showed.
+#[derive(Deserialize)]
+pub(crate) struct DecisionForm {
+    digest: String,
+    #[serde(default)]
+    comment: String,
+}
+
+impl ApprovalRow {
+    fn of(approval: &WaitingApproval, visitor: &Visitor) -> Self {
+        let now = visitor.call.service.now();
+        let role = approval.rules.role.as_ref();
+        let who =
+            role.map_or_else(|| "anyone who may operate the task".into(), |role| format!("the role {role}"));
+        let except = if approval.rules.not_requester { ", except requesters" } else { "" };
+        let requesters = approval.requesters.join(", ");
+        Self {
+            id: approval.id.to_string(),
+            task_name: approval.task_name.clone(),
+            step: approval.step.to_string(),
+            requesters: if requesters.is_empty() { "the scheduler".into() } else { requesters },
+            approvers: format!("{who}{except}"),
+            may_approve: approval.may_decide(&visitor.caller, true).is_ok(),
+            since: visitor.zone.relative(now, approval.requested_at),
+            expires: approval.expires_at.map(|at| visitor.zone.relative(now, at)),
+        }
+    }
+}
+
+fn headline(waiting: usize) -> String {
+    counted(waiting, "approval is waiting", "approvals are waiting")
+}
+
+/// A sentence for the overview; empty if no approval waits. Reads locally, so the page must already have made a
+/// linearizable read.
+pub(crate) async fn summary(visitor: &Visitor) -> Result<String, PageError> {
+    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+    let waiting = visitor.call.service.workflow_service().waiting_approvals(&caller).await?.len();
+    Ok(if waiting == 0 { String::new() } else { headline(waiting) })
+}
+
+pub(crate) async fn list(visitor: Visitor) -> Page {
+    let start = first_row(&mut visitor.call.parameters()?);
+    let waiting = visitor.call.service.workflow_service().waiting_approvals(&visitor.caller).await?;
+    Ok(visitor.show(&ApprovalsPage {
+        frame: Frame::new("Approvals", "Approvals", &visitor),
+        headline: if waiting.is_empty() { "No approval is waiting".into() } else { headline(waiting.len()) },
+        rows: waiting
+            .iter()
+            .skip(start)
+            .take(ROWS_MAX)
+            .map(|approval| ApprovalRow::of(approval, &visitor))
+            .collect(),
+        next: (waiting.len() > start + ROWS_MAX).then(|| format!("/approvals?start={}", start + ROWS_MAX)),
+    }))
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    review_page(visitor, String::new(), String::new()).await
+}
+
+async fn review_page(visitor: Visitor, comment: String, comment_error: String) -> Page {
+    let start = first_row(&mut visitor.call.parameters()?);
+    let id = visitor.call.execution()?;
+    let review = visitor.call.service.workflow_service().review_approval(&visitor.caller, id).await;
+    let ApprovalReview { approval, artifacts, subject } = match review {
+        // The link in a notification outlives the approval.
+        Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
+            return Ok(see_other(&format!("/executions/{id}")));
+        }
+        review => review?,
+    };
+    let artifact_count = artifacts.len();
+    let parameters: std::collections::BTreeMap<String, &RawValue> =
+        serde_json::from_str(&approval.parameters).unwrap_or_default();
+    let refusal = approval.may_decide(&visitor.caller, true).err();
+    let status = if comment_error.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    Ok(visitor.render_with_status(
+        status,
+        &ApprovalPage {
+            frame: Frame::new("Approvals", format!("Approve {}", approval.task_name), &visitor),
+            row: ApprovalRow::of(&approval, &visitor),
+            task: approval.task.to_string(),
+            task_version: approval.task_version,
+            run: approval.run.to_string(),
+            later_steps: approval.later_steps().collect::<Vec<_>>().join(", "),
+            parameters: parameters.into_iter().map(|(name, value)| (name, value.get().to_owned())).collect(),
+            artifacts: artifacts.into_iter().skip(start).take(ROWS_MAX).collect(),
+            artifact_count,
+            next: (artifact_count > start + ROWS_MAX)
+                .then(|| format!("/approvals/{id}?start={}", start + ROWS_MAX)),
+            comment,
+            comment_error,
+            digest: subject.digest().to_string(),
+            refusal: refusal.map(|error| error.to_string()).unwrap_or_default(),
+            may_reject: approval.may_decide(&visitor.caller, false).is_ok(),
+        },
+    ))
+}
+
+pub(crate) async fn approve(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+    decide(visitor, form.into_inner(), true).await
+}
+
+pub(crate) async fn reject(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+    decide(visitor, form.into_inner(), false).await
+}
+
+async fn decide(visitor: Visitor, form: DecisionForm, is_granted: bool) -> Page {
+    let id = visitor.call.execution()?;
+    let comment = Some(form.comment.trim()).filter(|comment| !comment.is_empty());
+    let body = serde_json::json!({ "digest": form.digest, "comment": comment }).to_string();
+    let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
+    let input = match decision(Some(node)) {
+        Ok(input) => input,
+        Err(errors) => {
+            return match errors.iter().find(|error| error.pointer == "/comment") {
+                Some(error) => review_page(visitor, form.comment, error.detail.clone()).await,
+                None => Err(Problem::invalid(errors).into()),
+            };
+        }
+    };
+    visitor.call.service.workflow_service().decide_approval(&visitor.caller, id, is_granted, input).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}

@@ -1,0 +1,85 @@
+//! The artifacts of an execution: their list, and downloads.
+
+use askama::Template;
+use escapement_api::handlers::executions::artifacts::respond_with_file;
+use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
+
+use super::frame::{Frame, Page, Visitor, encoded};
+use super::paging::ROWS_MAX;
+
+#[derive(Template)]
+#[template(path = "artifacts.html")]
+struct ArtifactsPage {
+    frame: Frame,
+    id: String,
+    name: String,
+    files: Vec<FileLink>,
+    next: Option<String>,
+}
+
+struct FileLink {
+    path: String,
+    address: String,
+    attempt: u32,
+    is_latest: bool,
+    size: String,
+    sha256: String,
+}
+
+fn size(bytes: u64) -> String {
+    match bytes {
+        0..10_240 => format!("{bytes} B"),
+        10_240..10_485_760 => format!("{} KiB", bytes >> 10),
+        _ => super::formatting::size(bytes),
+    }
+}
+
+impl FileLink {
+    fn of(view: &ArtifactView) -> Self {
+        let path = encoded(&view.artifact.path);
+        Self {
+            path: view.path_in_run(),
+            address: format!(
+                "/executions/{}/artifacts/content?attempt={}&path={path}",
+                view.key.execution, view.attempt
+            ),
+            attempt: view.attempt,
+            is_latest: view.is_latest,
+            size: size(view.artifact.bytes),
+            sha256: view.artifact.sha256.to_string(),
+        }
+    }
+}
+
+pub(crate) async fn list(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let after = parameters.cursor(|text| {
+        let fields: Option<Vec<u32>> = text.split('.').map(|field| field.parse().ok()).collect();
+        fields?.try_into().ok()
+    });
+    parameters.finish()?;
+    let service = &visitor.call.service;
+    let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
+    let query = ArtifactQuery { attempt: None, after, limit: ROWS_MAX };
+    let found = service.execution_service().artifacts(&visitor.caller, row.id, query).await?;
+    let name = service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+    let name = name.unwrap_or_else(|| "A deleted task".into());
+    let page = ArtifactsPage {
+        frame: Frame::new("Executions", format!("Artifacts of {name}"), &visitor),
+        id: row.id.to_string(),
+        name,
+        files: found.items.iter().map(FileLink::of).collect(),
+        next: found.next.map(|next| {
+            format!(
+                "/executions/{}/artifacts?cursor={}",
+                row.id,
+                next.map(|field| field.to_string()).join(".")
+            )
+        }),
+    };
+    Ok(visitor.show(&page))
+}
+
+pub(crate) async fn download(visitor: Visitor) -> Page {
+    Ok(respond_with_file(&visitor.call, &visitor.caller, visitor.call.parameters()?).await?)
+}

@@ -1,0 +1,171 @@
+//! The open incidents of all notifications, and their acknowledgement.
+
+use std::cmp::Reverse;
+
+use actix_web::web::Form;
+use askama::Template;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::incident::Kind;
+use escapement_domain::timestamp::Span;
+use escapement_security::Permission;
+use escapement_service::notifications::IncidentView;
+use escapement_service::{Caller, Consistency};
+use serde::Deserialize;
+
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::paging::{ROWS_MAX, first_row, fitted};
+
+#[derive(Template)]
+#[template(path = "incidents.html")]
+struct IncidentsPage<'a> {
+    frame: Frame,
+    headline: &'a str,
+    has_notifications: bool,
+    /// Whether a notification has failing tasks but no incidents, as below format 17.
+    has_untracked_failures: bool,
+    may_manage: bool,
+    was_acknowledged: bool,
+    /// The label and the path of each filter, and whether it is selected.
+    filters: Vec<(String, String, bool)>,
+    rows: &'a [IncidentLine],
+    next: Option<String>,
+}
+
+struct IncidentLine {
+    notification: String,
+    number: u64,
+    subject: String,
+    page: String,
+    problem: String,
+    reason: String,
+    execution: Option<ExecutionId>,
+    since: DisplayTime,
+    state: String,
+    is_acknowledged: bool,
+    acknowledged_until: Option<DisplayTime>,
+    may_acknowledge: bool,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct AcknowledgementForm {
+    /// With 0, it lasts until the incident is resolved.
+    #[serde(default)]
+    hours: u16,
+}
+
+pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
+    let times = counted(count as usize, "time", "times");
+    match kind {
+        Kind::Failure => format!("Failed {times}"),
+        Kind::Missed => format!("Missed its schedule {times}"),
+        Kind::Late => format!("Started late {times}"),
+        Kind::Overdue => "Deadline missed or at risk".into(),
+        Kind::Alert => "Alert raised".into(),
+        Kind::Breaker => "Circuit breaker open".into(),
+        Kind::Queue => "Queue has no worker".into(),
+        Kind::Destination => "Destination failing".into(),
+        Kind::Agent(_) => "Agent offline".into(),
+        Kind::Unreachable(_) => "Attempt out of contact".into(),
+    }
+}
+
+impl IncidentLine {
+    async fn of(visitor: &Visitor, notification: &str, incident: &IncidentView) -> Self {
+        let service = &visitor.call.service;
+        // The incident was just read linearizably, so a local read is fresh enough.
+        let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+        let may_operate = match incident.task {
+            _ if caller.may(Permission::OperateTasks).is_ok() => true,
+            Some(id) => service
+                .task_service()
+                .task(&caller, id)
+                .await
+                .is_ok_and(|task| visitor.may_operate(&task.owner)),
+            None => false,
+        };
+        let acknowledged = incident.acknowledged.as_ref();
+        Self {
+            notification: notification.to_owned(),
+            number: incident.number,
+            subject: incident.subject.clone(),
+            page: match (incident.task, incident.kind) {
+                (Some(task), _) => format!("/tasks/{task}"),
+                (None, Kind::Alert) => "/alerts".into(),
+                (None, Kind::Breaker | Kind::Queue) => "/limits".into(),
+                (None, Kind::Agent(_)) if caller.may(Permission::ReadAgents).is_ok() => {
+                    format!("/hosts/{}", encoded(&incident.subject))
+                }
+                (None, _) => "/notifications".into(),
+            },
+            problem: describe_problem(incident.kind, incident.count),
+            reason: visitor.zone.localize(&incident.reason),
+            execution: incident.execution,
+            since: visitor.zone.relative(service.now(), incident.since),
+            state: match (acknowledged, incident.reported_at, incident.escalated) {
+                (Some((_, by)), ..) => format!("Acknowledged by {by}"),
+                (None, None, _) => "Not reported".into(),
+                (None, Some(_), 0) => "Reported".into(),
+                (None, Some(_), step) => format!("Escalated to step {step}"),
+            },
+            is_acknowledged: acknowledged.is_some(),
+            acknowledged_until: acknowledged.and_then(|(until, _)| *until).map(|at| visitor.zone.day(at)),
+            may_acknowledge: may_operate && acknowledged.is_none(),
+        }
+    }
+}
+
+pub(crate) async fn list(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let only = parameters.choice("acknowledged", &[("true", true), ("false", false)]);
+    let was_acknowledged = parameters.text("done").is_some();
+    let start = first_row(&mut parameters);
+    parameters.finish()?;
+    let found = visitor.call.service.notification_service().notifications(&visitor.caller).await?;
+    let mut incidents: Vec<(&str, &IncidentView)> =
+        found.iter().flat_map(|view| view.incidents.iter().map(|incident| (&*view.name, incident))).collect();
+    let total = incidents.len();
+    let waiting = incidents.iter().filter(|(_, incident)| incident.acknowledged.is_none()).count();
+    incidents.retain(|(_, incident)| only.is_none_or(|only| only == incident.acknowledged.is_some()));
+    incidents.sort_by_key(|(_, incident)| (incident.acknowledged.is_some(), Reverse(incident.since)));
+    let mut rows = Vec::new();
+    for (notification, incident) in incidents.iter().skip(start).take(ROWS_MAX) {
+        rows.push(IncidentLine::of(&visitor, notification, incident).await);
+    }
+    let headline = match (total, waiting) {
+        (0, _) => "No open incidents".into(),
+        (_, 0) => "All open incidents are acknowledged".into(),
+        _ => counted(waiting, "incident needs attention", "incidents need attention"),
+    };
+    let path = |only: Option<bool>, start: usize| {
+        let filter = only.map(|only| format!("&acknowledged={only}")).unwrap_or_default();
+        format!("/incidents?start={start}{filter}")
+    };
+    let filters = [
+        ("All", None, total),
+        ("Unacknowledged", Some(false), waiting),
+        ("Acknowledged", Some(true), total - waiting),
+    ]
+    .map(|(label, filter, count)| (format!("{label} ({count})"), path(filter, 0), filter == only));
+    Ok(visitor.show(&fitted(|limit| IncidentsPage {
+        frame: Frame::new("Incidents", "Incidents", &visitor),
+        headline: &headline,
+        has_notifications: !found.is_empty(),
+        has_untracked_failures: found
+            .iter()
+            .any(|view| view.incidents.is_empty() && !view.problems.is_empty()),
+        may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
+        was_acknowledged,
+        filters: if total == 0 { Vec::new() } else { filters.to_vec() },
+        rows: &rows[..limit.min(rows.len())],
+        next: (incidents.len() > start + limit).then(|| path(only, start + limit)),
+    })))
+}
+
+pub(crate) async fn acknowledge(visitor: Visitor, form: Form<AcknowledgementForm>) -> Page {
+    let call = &visitor.call;
+    let until = (form.hours > 0).then(|| call.service.now().plus(Span::hours(form.hours.into())));
+    let service = call.service.notification_service();
+    service.acknowledge_incident(&visitor.caller, call.segment("name"), call.incident()?, until).await?;
+    Ok(see_other("/incidents?done=acknowledged"))
+}

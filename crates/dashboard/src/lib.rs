@@ -1,0 +1,111 @@
+//! The dashboard: HTML pages that work without JavaScript and update live with it.
+//!
+//! Each page makes the same service calls as an API client, as the signed-in user. Invariants: user input is
+//! escaped by the templates; a page loads nothing that this server does not serve; every change is a
+//! same-site form submission. Does not contain: data that the API does not expose.
+//!
+//! Programs should use the HTTP API or an SDK rather than this crate.
+
+mod acknowledge;
+mod alerts;
+mod api_viewer;
+mod approvals;
+mod artifacts;
+mod audit;
+mod chain;
+mod cluster;
+mod confirm;
+mod csv;
+mod differences;
+mod execution_list;
+mod formatting;
+mod frame;
+mod hooks;
+mod hosts;
+mod incidents;
+mod limits;
+mod live;
+mod monitor;
+mod navigation;
+mod notifications;
+mod now;
+mod output;
+mod paging;
+mod prose;
+#[cfg(feature = "oidc")]
+mod provider_sign_in;
+mod report;
+mod routes;
+mod run_form;
+mod run_steps;
+mod runs;
+mod session;
+mod settings;
+mod strip;
+mod task_fields;
+mod task_form;
+mod task_history;
+mod task_steps;
+mod tasks;
+mod test_results;
+mod time_line;
+mod timers;
+mod week;
+mod why;
+mod zone;
+
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use actix_web::{HttpRequest, HttpResponse, web};
+use escapement_api::middleware::entry::Shared;
+use escapement_api::pages::Pages;
+use escapement_api::problem::Problem;
+use escapement_api::site::base;
+use futures::future::LocalBoxFuture;
+#[doc(hidden)]
+pub use live::OpenPages;
+#[doc(hidden)]
+pub use routes::pages;
+
+const STYLE: &str = concat!(
+    include_str!("../templates/style.css"),
+    include_str!("../styles/editing.css"),
+    include_str!("../styles/lists.css"),
+    include_str!("../styles/executions.css"),
+    include_str!("../styles/features.css"),
+    include_str!("../styles/settings.css")
+);
+
+/// Static assets with their content types.
+const ASSETS: [(&str, &str, &str); 5] = [
+    ("style.css", "text/css; charset=utf-8", STYLE),
+    ("dashboard.js", "text/javascript; charset=utf-8", include_str!("../templates/dashboard.js")),
+    ("log.js", "text/javascript; charset=utf-8", include_str!("../scripts/log.js")),
+    ("selection.js", "text/javascript; charset=utf-8", include_str!("../scripts/selection.js")),
+    ("task_form.js", "text/javascript; charset=utf-8", include_str!("../scripts/task_form.js")),
+];
+
+/// The dashboard, for the middleware.
+#[doc(hidden)]
+pub struct Dashboard;
+
+impl Pages for Dashboard {
+    fn home(&self, request: HttpRequest, shared: web::Data<Shared>) -> LocalBoxFuture<'static, HttpResponse> {
+        Box::pin(session::home(request, shared))
+    }
+
+    fn refusal(&self, problem: Problem) -> actix_web::Error {
+        frame::refusal(problem)
+    }
+
+    fn sign_in_refusal(&self, shared: &Shared, problem: Problem) -> actix_web::Error {
+        session::sign_in_refusal(shared, problem)
+    }
+}
+
+async fn asset(request: HttpRequest, name: web::Path<String>) -> HttpResponse {
+    let found = ASSETS.iter().find(|(known, ..)| *known == name.as_str());
+    let Some((_, kind, text)) = found else { return HttpResponse::NotFound().finish() };
+    let mut response = HttpResponse::Ok();
+    response.insert_header((CONTENT_TYPE, *kind)).insert_header((CACHE_CONTROL, "public, max-age=300"));
+    frame::compressed(response, request.headers(), web::Bytes::from_static(text.as_bytes()))
+}

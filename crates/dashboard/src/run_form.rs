@@ -1,0 +1,172 @@
+//! Starts a task manually, with a form for its parameters.
+
+use actix_web::http::StatusCode;
+use actix_web::web::Form;
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_documents::tasks::{is_required_parameter, typed_value};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::json::Json;
+use escapement_domain::task::parameters::Parameter;
+use escapement_formats::json::{self, ValidationError};
+use escapement_service::{ServiceError, TaskView};
+use serde_json::Value;
+
+use super::frame::{Frame, Page, Visitor, see_other};
+
+/// Keeps the names of inputs apart from the page's own ids.
+const INPUT_PREFIX: &str = "parameter.";
+
+type Entries = Vec<(String, String)>;
+
+#[derive(Template)]
+#[template(path = "run_form.html")]
+struct RunFormPage {
+    frame: Frame,
+    id: TaskId,
+    name: String,
+    inputs: Vec<ParameterInput>,
+    /// The errors that belong to no input.
+    errors: Vec<String>,
+}
+
+struct ParameterInput {
+    id: String,
+    name: String,
+    value: String,
+    /// The allowed values, if there is a list of them.
+    choices: Vec<String>,
+    is_multiline: bool,
+    hint: String,
+    error: String,
+}
+
+/// A value as the user would type it.
+fn typed_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn schema_of(parameter: &Parameter) -> Value {
+    let mut schema: Value = serde_json::from_str(&parameter.schema).unwrap_or_default();
+    let default = parameter.default.as_deref().and_then(|default| serde_json::from_str(default).ok());
+    if let (Some(keywords), Some(default)) = (schema.as_object_mut(), default) {
+        keywords.insert("default".into(), default);
+    }
+    schema
+}
+
+/// The text that the form starts with. It is empty if the scheduled time takes precedence over the default.
+fn initial_text(parameter: &Parameter) -> Option<String> {
+    let is_scheduled_time = parameter.from.as_deref() == Some("/scheduled_at");
+    schema_of(parameter).get("default").filter(|_| !is_scheduled_time).map(typed_text)
+}
+
+impl ParameterInput {
+    fn has_choice(&self) -> bool {
+        self.choices.contains(&self.value)
+    }
+
+    fn new(name: &str, parameter: &Parameter, entered: &Entries, errors: &mut Vec<ValidationError>) -> Self {
+        let schema = schema_of(parameter);
+        let id = format!("{INPUT_PREFIX}{name}");
+        let entered = entered.iter().find(|(input, _)| *input == id).map(|(_, text)| text.clone());
+        let value = entered.or_else(|| initial_text(parameter)).unwrap_or_default();
+        let choices = match schema["enum"].as_array() {
+            Some(allowed) => allowed.iter().map(typed_text).collect(),
+            None if schema["type"] == "boolean" => vec!["true".into(), "false".into()],
+            None => Vec::new(),
+        };
+        let is_json = schema["type"] == "array" || schema["type"] == "object";
+        let is_required = is_required_parameter(parameter);
+        let hints = [
+            schema["description"].as_str().or(schema["title"].as_str()),
+            is_json.then_some("JSON"),
+            is_required.then_some("Required"),
+            (!is_required && initial_text(parameter).is_none()).then_some("Default: the current time"),
+        ];
+        let pointer = format!("/parameters/{name}");
+        let is_own = |error: &ValidationError| {
+            error.pointer.strip_prefix(&pointer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        let error = errors.iter().position(is_own).map(|at| errors.remove(at));
+        let error = error.map(|error| format!("{} {}", &error.pointer[pointer.len()..], error.detail));
+        Self {
+            id,
+            name: name.to_owned(),
+            is_multiline: is_json || value.contains('\n'),
+            value,
+            choices,
+            hint: hints.into_iter().flatten().collect::<Vec<_>>().join(" · "),
+            error: error.unwrap_or_default().trim_start().to_owned(),
+        }
+    }
+}
+
+fn page(visitor: &Visitor, task: TaskView, entered: &Entries, mut errors: Vec<ValidationError>) -> Page {
+    visitor.caller.may_operate(&task.owner)?;
+    let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    let parameters = task.definition.parameters.iter();
+    let inputs =
+        parameters.map(|(name, parameter)| ParameterInput::new(name, parameter, entered, &mut errors));
+    let page = RunFormPage {
+        frame: Frame::new("Tasks", format!("Run {}", task.definition.name), visitor),
+        id: task.id,
+        inputs: inputs.collect(),
+        name: task.definition.name,
+        errors: errors.into_iter().map(|error| error.detail).collect(),
+    };
+    Ok(visitor.render_with_status(status, &page))
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let task = visitor.call.service.task_service().task(&visitor.caller, visitor.call.task()?).await?;
+    page(&visitor, task, &Entries::new(), Vec::new())
+}
+
+/// Starts the task. A task with parameters is started only from its form, which other buttons lead to.
+pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_web::Error>) -> Page {
+    let service = visitor.call.service.task_service();
+    let task = service.task(&visitor.caller, visitor.call.task()?).await?;
+    let entered = match form {
+        Ok(form) => form.into_inner(),
+        // A button without inputs may send no body at all.
+        Err(error) if error.as_response_error().status_code() == StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+            Vec::new()
+        }
+        Err(error) => {
+            let detail = format!("cannot read the form: {error}");
+            return page(
+                &visitor,
+                task,
+                &Vec::new(),
+                vec![ValidationError { pointer: String::new(), detail }],
+            );
+        }
+    };
+    if entered.is_empty() && !task.definition.parameters.is_empty() {
+        return Ok(see_other(&format!("/tasks/{}/run", task.id)));
+    }
+    let body = request_body(&task, &entered);
+    let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
+    match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
+        Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),
+        Err(ServiceError::Invalid { faults }) => page(&visitor, task, &entered, faults),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// An unchanged input gives no value. Nor does an empty one, unless the user has cleared a default text.
+fn request_body(task: &TaskView, entered: &Entries) -> String {
+    let values = entered.iter().filter_map(|(input, text)| {
+        let name = input.strip_prefix(INPUT_PREFIX)?;
+        let parameter = task.definition.parameters.get(name);
+        let schema = parameter.map(schema_of).unwrap_or_default();
+        let initial = parameter.and_then(initial_text);
+        // Browsers send every line break as CRLF.
+        let text = text.replace("\r\n", "\n");
+        let is_cleared = initial.is_some() && schema["default"].is_string();
+        let is_given = initial.as_ref() != Some(&text) && (!text.is_empty() || is_cleared);
+        is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))
+    });
+    format!(r#"{{"parameters":{}}}"#, Json::Object(values.collect()))
+}

@@ -1,0 +1,297 @@
+//! The page of one execution: its output and its history.
+
+mod history;
+pub(crate) mod log;
+mod log_reader;
+mod log_text;
+mod time_bar;
+
+use askama::Template;
+use escapement_domain::event::SkipReason;
+use escapement_domain::execution::state::Status;
+use escapement_domain::timestamp::Timestamp;
+use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::{Caller, Consistency, Service};
+
+use self::history::ExecutionHistory;
+use self::log::{LogRequest, LogView};
+use self::time_bar::{TimeBar, expected_end};
+use super::chain::Chain;
+use super::confirm::Confirmation;
+use super::csv::{optional_cell, pages};
+use super::execution_list::status_icon;
+use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_duration};
+use super::frame::{Frame, Page, Visitor, see_other};
+use super::now::why;
+use super::paging::{cut_text, shrunk};
+use super::run_steps::{ItemFilter, RunSteps, step_heading};
+
+/// How much of the parameters and of the result is shown until the user asks for all.
+const VALUE_BYTES_MAX: usize = 4 * 1024;
+const DELETED_TASK: &str = "A deleted task";
+/// Executions read per batch for the CSV.
+const PAGE: usize = 1_000;
+const CSV_HEAD: &str =
+    "run_id,task_id,task,status,scheduled_at,started_at,finished_at,late_ms,attempts,worker,why";
+
+#[derive(Template)]
+#[template(path = "run.html")]
+struct ExecutionPage {
+    frame: Frame,
+    id: String,
+    task: String,
+    name: String,
+    due: DisplayTime,
+    icon: StatusIcon,
+    state: String,
+    bar: Option<TimeBar>,
+    log: LogView,
+    history: ExecutionHistory,
+    /// The values of its parameters as indented JSON.
+    parameters: Option<String>,
+    result: String,
+    are_parameters_cut: bool,
+    is_result_cut: bool,
+    chain: Option<Chain>,
+    /// The steps of its workflow.
+    run_steps: Option<RunSteps>,
+    /// Its name in its workflow, if it is a step.
+    step: Option<String>,
+    /// What the buttons call it.
+    noun: &'static str,
+    has_tests: bool,
+    has_artifacts: bool,
+    awaits_approval: bool,
+    has_task: bool,
+    may_edit: bool,
+    may_cancel: bool,
+    may_retry: bool,
+    /// Whether it was skipped by its condition, which only a forced retry overrides.
+    needs_force: bool,
+}
+
+impl ExecutionPage {
+    fn shrink(&mut self) -> bool {
+        self.log.shrink() || self.run_steps.as_mut().is_some_and(RunSteps::shrink)
+    }
+
+    fn address(&self, query: &str) -> String {
+        format!("/executions/{}{query}", self.id)
+    }
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let request = LogRequest::read(&mut parameters);
+    let is_full = parameters.flag("full");
+    // The history reads its own page number.
+    parameters.text("history");
+    let chain_page =
+        parameters.number("chain", 1..=u64::from(u32::MAX)).and_then(|page| usize::try_from(page).ok());
+    let items = ItemFilter::read(&mut parameters);
+    parameters.finish()?;
+    let service = &visitor.call.service;
+    let caller = &visitor.caller;
+    let row = service.execution_service().execution(caller, visitor.call.execution()?).await?;
+    let log = LogView::of(&visitor, &row, &request, format!("/executions/{}", row.id)).await?;
+    let task = service.task_service().task(caller, row.task).await.ok();
+    let may_operate = visitor.may_operate(task.as_ref().map_or("", |task| &task.owner));
+    let has_task = task.is_some();
+    let may_edit = task.as_ref().is_some_and(|task| caller.may_change(&task.owner).is_ok());
+    let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.definition.name);
+    let is_monitor = service.monitor_service().is_monitor(caller, row.task);
+    // A monitor's result is the ping's body, which is also its output.
+    let repeats_output = is_monitor && log.is_whole();
+    let mut result = row.result_text().filter(|_| !repeats_output).map(indented).unwrap_or_default();
+    let values = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+    let mut values = values.filter(|text| *text != "{}").map(indented);
+    let cut = |text: &mut String| !is_full && cut_text(text, VALUE_BYTES_MAX);
+    let expected = expected_end(&visitor, &row).await?;
+    let is_open = !row.status.is_final();
+    let run_steps = RunSteps::of(&visitor, &row, &items, may_operate).await?;
+    let step = step_heading(&row);
+    let may_retry_step = step.is_none() || run_steps.as_ref().is_some_and(|run| run.may_retry);
+    let page = ExecutionPage {
+        has_artifacts: row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty())
+            || step.is_none() && run_steps.is_some(),
+        awaits_approval: service.workflow_service().awaits_approval(row.id),
+        noun: noun(service, &row),
+        run_steps,
+        step,
+        frame: Frame::new("Executions", name.clone(), &visitor),
+        id: row.id.to_string(),
+        task: row.task.to_string(),
+        name,
+        due: visitor.zone.day(row.scheduled_at),
+        icon: status_icon(&visitor, &row),
+        state: visitor.zone.localize(&state(&visitor, &row, expected)),
+        bar: TimeBar::of(&visitor, &row, expected),
+        log,
+        history: ExecutionHistory::of(&visitor, &row, is_full).await,
+        are_parameters_cut: values.as_mut().is_some_and(cut),
+        is_result_cut: cut(&mut result),
+        parameters: values,
+        result,
+        has_task,
+        may_edit,
+        chain: Chain::of(&visitor, &row, chain_page).await?,
+        has_tests: service.test_result_service().may_have_results(caller, &row),
+        may_cancel: may_operate && is_open,
+        may_retry: may_operate
+            && !is_open
+            && row.status != Status::Succeeded
+            && !is_monitor
+            && may_retry_step,
+        needs_force: row.skip_reason().is_some_and(SkipReason::is_condition),
+    };
+    Ok(visitor.show(&shrunk(page, ExecutionPage::shrink)))
+}
+
+fn noun(service: &Service, row: &ExecutionRow) -> &'static str {
+    if row.id.is_step() {
+        "step"
+    } else if service.workflow_service().is_workflow(row) {
+        "run"
+    } else {
+        "execution"
+    }
+}
+
+/// The name of an execution's task, followed by that of its step.
+fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
+    let task = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), row.task);
+    let step = step_heading(row).map(|step| format!(" / {step}")).unwrap_or_default();
+    format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
+}
+
+fn indented(json: &str) -> String {
+    serde_json::from_str::<serde_json::Value>(json)
+        .map_or_else(|_| json.to_owned(), |value| format!("{value:#}"))
+}
+
+/// The text that follows an execution's status word. It begins with its own space or punctuation.
+fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>) -> String {
+    let service = &visitor.call.service;
+    let lasted = row
+        .started_at
+        .map(|began| format_duration(row.finished_at.unwrap_or_else(|| service.now()).since(began)));
+    let progress =
+        row.progress.as_ref().map(|progress| format!(" {} %: {}", progress.percent, progress.message));
+    match (row.status, lasted) {
+        (Status::Succeeded, Some(lasted)) => format!(" after {lasted}."),
+        (Status::Running, _) if let Some(reason) = service.task_service().wait_reason(row.id) => {
+            format!(": {reason}")
+        }
+        (Status::Running, Some(lasted)) => {
+            let left = expected_end.map(|end| format_rough_duration(end.since(service.now())));
+            let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();
+            format!(" for {lasted}, attempt {}{left}.{}", row.attempt, progress.unwrap_or_default())
+        }
+        (status, _) if !status.is_final() => {
+            let waits =
+                service.execution_service().standing(row.id).and_then(|standing| standing.waiting_for);
+            waits.map_or_else(String::new, |waits| format!(": {waits}"))
+        }
+        (_, lasted) => {
+            let lasted = lasted.map(|lasted| format!(" after {lasted}")).unwrap_or_default();
+            match why(row) {
+                why if why.is_empty() => format!("{lasted}."),
+                why => format!("{lasted}: {why}"),
+            }
+        }
+    }
+}
+
+/// Exports the executions of one task or all tasks in a time range, newest first.
+pub(crate) async fn csv(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let mut query = ExecutionQuery::newest(PAGE);
+    query.task = parameters.id("task_id");
+    query.from = parameters.instant("from");
+    query.to = parameters.instant("to");
+    parameters.finish()?;
+    let service = visitor.call.service.clone();
+    let caller = visitor.caller;
+    let read = move |query: ExecutionQuery| {
+        let service = service.clone();
+        let mut caller = caller.clone();
+        if query.before.is_some() {
+            // The first read was linearizable, so local reads are fresh enough.
+            caller.consistency = Consistency::Local;
+        }
+        async move {
+            let page = service.execution_service().executions(&caller, &query).await?;
+            let rows = page.items.iter().map(|run| cells(&service, &caller, run)).collect();
+            Ok((rows, page.next.map(|next| ExecutionQuery { before: Some(next), ..query })))
+        }
+    };
+    pages("runs", CSV_HEAD, query, read).await
+}
+
+fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> {
+    vec![
+        run.id.to_string(),
+        run.task.to_string(),
+        optional_cell(service.workflow_service().task_name(caller.tenant(), run.task)),
+        run.status.name().to_owned(),
+        run.scheduled_at.to_string(),
+        optional_cell(run.started_at),
+        optional_cell(run.finished_at),
+        optional_cell(run.lateness_ms()),
+        run.attempt.to_string(),
+        optional_cell(run.attempts.last().map(|attempt| &attempt.worker)),
+        why(run),
+    ]
+}
+
+pub(crate) async fn confirm_cancel(visitor: Visitor) -> Page {
+    let service = &visitor.call.service;
+    let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
+    let task = service.task_service().task(&visitor.caller, row.task).await.ok();
+    visitor.caller.may_operate(task.as_ref().map_or("", |task| &task.owner))?;
+    let back = format!("/executions/{}", row.id);
+    if row.status.is_final() {
+        return Ok(see_other(&back));
+    }
+    let noun = noun(service, &row);
+    let button = match noun {
+        "step" => "Cancel step",
+        "run" => "Cancel run",
+        _ => "Cancel execution",
+    };
+    let effect = match row.status {
+        _ if service.monitor_service().is_monitor(&visitor.caller, row.task) => {
+            "The monitor stops waiting for this job, but cannot stop the job itself."
+        }
+        Status::Running if noun == "run" => "Its running steps are stopped. Their work is not undone.",
+        Status::Running => "Its running attempt is stopped. Its work is not undone.",
+        _ => "It stops waiting, and no further attempt starts.",
+    };
+    let question = format!("Cancel this {noun} of {}?", full_name(&visitor, &row));
+    Ok(visitor.show(&Confirmation {
+        frame: Frame::new("Executions", question, &visitor),
+        consequence: format!("{effect} The task's schedule does not change."),
+        items: Vec::new(),
+        button,
+        action: format!("{back}/cancel"),
+        fields: Vec::new(),
+        back,
+    }))
+}
+
+pub(crate) async fn cancel(visitor: Visitor) -> Page {
+    let id = visitor.call.execution()?;
+    visitor.call.service.execution_service().cancel_execution(&visitor.caller, id).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}
+
+pub(crate) async fn retry(visitor: Visitor) -> Page {
+    let id = visitor.call.execution()?;
+    let mut parameters = visitor.call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
+    // For a step, this is its run.
+    let row =
+        visitor.call.service.execution_service().retry_execution_with(&visitor.caller, id, is_forced).await?;
+    Ok(see_other(&format!("/executions/{}", row.id)))
+}

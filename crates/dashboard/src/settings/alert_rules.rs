@@ -1,0 +1,89 @@
+//! The form of an alert rule.
+
+use escapement_api::problem::Problem;
+use escapement_domain::words::Words as _;
+use escapement_responses::alerts::Alert;
+use escapement_service::alerts::AlertMetric;
+use escapement_service::alerts::input::alert;
+use serde_json::{Value, json};
+
+use super::form::Control::{Number, Select, Text};
+use super::form::{Field, Section};
+use super::notifications::task_scope;
+use super::{Change, Kind, Outcome, Setting, parse};
+use crate::alerts::metric_label;
+use crate::frame::Visitor;
+
+pub(crate) struct AlertRules;
+
+impl Setting for AlertRules {
+    const KIND: Kind = Kind {
+        noun: "alert rule",
+        slug: "alerts",
+        screen: "Alerts",
+        list: "/alerts",
+        about: "An alert fires while a metric is beyond its threshold. Notifications deliver it.",
+        is_credential: false,
+    };
+
+    fn sections(_visitor: &Visitor) -> Vec<Section> {
+        let metrics = AlertMetric::WORDS.iter().map(|(word, metric)| (*word, metric_label(*metric)));
+        let mut condition = vec![Field::new(Select, "figure", "Metric").choices(metrics)];
+        for (word, metric) in AlertMetric::WORDS {
+            condition.push(threshold(*metric).only_for(word));
+            if metric.is_queue_metric() {
+                condition
+                    .push(Field::new(Text, "queue", "Queue").hint("If empty, all queues.").only_for(word));
+            }
+        }
+        let evaluation = [
+            Field::new(Text, "over", "Evaluation window").hint("From `1m` to `1d`. Default: `1h`."),
+            Field::new(Number, "at_least", "Minimum executions")
+                .hint("With fewer in the window, the rule does not apply. Default: 10."),
+            Field::new(Number, "spreads", "Tolerance without a threshold")
+                .hint("In multiples of the metric's usual spread. Default: 5."),
+        ];
+        vec![
+            Section::new("Alert rule", [Field::setting_name()]),
+            Section::new("Condition", condition),
+            Section::optional("Only certain tasks", task_scope()),
+            Section::optional("Evaluation", evaluation),
+        ]
+    }
+
+    async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
+        let alert: Alert = visitor.call.service.alert_service().alert(&visitor.caller, name).await?.into();
+        Ok(json!(alert))
+    }
+
+    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+        let rule = parse(&change.document, alert)?;
+        visitor.call.service.alert_service().put_alert(&visitor.caller, change.name, rule).await?;
+        Ok(None)
+    }
+
+    fn consequence(_visitor: &Visitor, _name: &str) -> String {
+        "Its firing alerts are resolved, and it raises no new ones.".into()
+    }
+
+    async fn delete(visitor: &Visitor, name: &str) -> Result<(), Problem> {
+        Ok(visitor.call.service.alert_service().delete_alert(&visitor.caller, name).await?)
+    }
+}
+
+fn threshold(metric: AlertMetric) -> Field {
+    let number = Field::new(Number, "limit", "Threshold");
+    let duration = Field::new(Text, "limit", "Threshold");
+    match metric {
+        AlertMetric::FailureRate => {
+            number.hint("A ratio, such as `0.2` for 20 %. If empty, unusual values raise the alert.")
+        }
+        AlertMetric::DiskFree => number.hint("The minimum free bytes, such as `10000000000` for 10 GB."),
+        AlertMetric::QueueLength => number.hint("The maximum number of waiting executions."),
+        AlertMetric::QueueAge => duration.hint("The maximum wait, such as `10m`."),
+        AlertMetric::DiskFullIn => duration.hint("The minimum time left. Default: `1d`."),
+        AlertMetric::Lateness | AlertMetric::Duration | AlertMetric::QueueTime | AlertMetric::RunningTime => {
+            duration.hint("A duration, such as `5m`. If empty, unusual values raise the alert.")
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The list of calendars and their form.
+
+use escapement_api::problem::Problem;
+use escapement_domain::limits::CALENDARS_MAX;
+use escapement_domain::schedule::calendar::CalendarMode;
+use escapement_responses::schedules::calendar::Calendar;
+use escapement_security::Permission;
+use escapement_service::schedules::calendar_input::calendar;
+use serde_json::{Value, json};
+
+use super::form::Control::{Lines, Paragraph, Select, Text};
+use super::form::{Field, Section};
+use super::listing::{self, Cell, Row};
+use super::{Change, Kind, Outcome, Setting, parse};
+use crate::frame::{Page, Visitor};
+
+pub(crate) struct Calendars;
+
+impl Setting for Calendars {
+    const KIND: Kind = Kind {
+        noun: "calendar",
+        slug: "calendars",
+        screen: "Calendars",
+        list: "/settings/calendars",
+        about: "A calendar keeps tasks from running on holidays or during maintenance, or \
+                 restricts them to certain times. It can also define quiet hours for a \
+                 notification.",
+        is_credential: false,
+    };
+
+    fn sections(_visitor: &Visitor) -> Vec<Section> {
+        let general = [Field::setting_name(), Field::new(Paragraph, "description", "Description")];
+        let times = [
+            Field::new(Select, "mode", "Tasks run")
+                .choices([("exclude", "Except at these times"), ("only", "Only at these times")]),
+            Field::new(Lines, "days", "Days")
+                .hint("One per line: `2026-12-25`, `2026-12-24/2027-01-01`, or `12-25` for every year."),
+            Field::new(Lines, "windows", "Time windows")
+                .hint("One per line: `22:00-04:00` for every day, or `Sat 22:00-Sun 04:00`."),
+            Field::new(Text, "timezone", "Time zone of the calendar")
+                .hint("Such as `Europe/Berlin`. If empty, each task's own time zone applies."),
+        ];
+        vec![Section::new("Calendar", general), Section::new("Times", times)]
+    }
+
+    async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
+        let view = visitor.call.service.schedule_service().calendar(&visitor.caller, name).await?;
+        let calendar: Calendar = view.into();
+        Ok(json!(calendar))
+    }
+
+    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+        let input = parse(&change.document, calendar)?;
+        visitor.call.service.schedule_service().put_calendar(&visitor.caller, change.name, input).await?;
+        Ok(None)
+    }
+
+    fn consequence(visitor: &Visitor, name: &str) -> String {
+        let users =
+            visitor.call.service.notification_service().users_of_calendar(visitor.caller.tenant(), name);
+        if users.is_empty() {
+            return "No task or notification uses it. This cannot be undone.".into();
+        }
+        format!("These notifications lose its quiet hours: {}.", users.join(", "))
+    }
+
+    async fn delete(visitor: &Visitor, name: &str) -> Result<(), Problem> {
+        Ok(visitor.call.service.schedule_service().delete_calendar(&visitor.caller, name).await?)
+    }
+}
+
+/// The days and windows that a row of the list names.
+const TIMES_LISTED_MAX: usize = 5;
+
+pub(crate) async fn list(visitor: Visitor) -> Page {
+    let found =
+        visitor.call.service.schedule_service().calendars(&visitor.caller, None, CALENDARS_MAX).await?.items;
+    let may_manage = visitor.caller.may(Permission::ManageCalendars).is_ok();
+    let relative = |at| visitor.zone.relative(visitor.call.service.now(), at);
+    listing::show(&visitor, Calendars::KIND, may_manage, found, |view| {
+        let days = view.calendar.days.iter().map(ToString::to_string);
+        let windows = view.calendar.windows.iter().map(ToString::to_string);
+        let mut times: Vec<String> = windows.chain(days).take(TIMES_LISTED_MAX).collect();
+        let more = view.calendar.days.len() + view.calendar.windows.len() - times.len();
+        times.extend((more > 0).then(|| format!("and {more} more")));
+        let mode = if view.calendar.mode == CalendarMode::Only { "only" } else { "except" };
+        let cells = vec![
+            Cell::text("Description", &*view.calendar.description).or("none"),
+            Cell::text("Tasks run", format!("{mode} {}", times.join(", "))),
+            Cell::text("Tasks using it", view.tasks.to_string()),
+            Cell::time("Changed", Some(relative(view.updated_at))),
+        ];
+        Row { name: view.name.to_string(), cells }
+    })
+}

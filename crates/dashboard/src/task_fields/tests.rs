@@ -1,0 +1,110 @@
+//! The form covers the reference of task fields, and applies only what was edited.
+
+use super::layout::Layout;
+use super::*;
+
+fn draft(document: Value) -> Draft {
+    let task_names = Fields::from([("7".into(), "build".into())]);
+    Draft::of(document, Context { now: Timestamp(0), zone: Tz::Europe__Berlin, task_names })
+}
+
+/// Submits every control as a browser does, with some of them edited.
+fn edit(draft: Draft, edits: &[(&str, &str)]) -> Draft {
+    let layout = Layout::of(&draft, Vec::new());
+    let sections = layout.task.into_iter().chain(layout.step);
+    let controls = sections.flat_map(|section| section.main.into_iter().chain(section.folded));
+    let mut posted: Fields =
+        controls.map(|control| (control.name, control.text.replace('\n', "\r\n"))).collect();
+    posted.extend(draft.step.clone().map(|name| ("step".into(), name)));
+    posted.extend(edits.iter().map(|(name, text)| ((*name).into(), (*text).into())));
+    draft.submit(posted)
+}
+
+#[test]
+fn every_documented_field_and_choice_has_a_control() {
+    let reference = include_str!("../../../../docs/reference/task-fields.md");
+    let mut count = 0;
+    for table in reference.split("\n## ").skip(1) {
+        let heading: Vec<_> = table.lines().next().expect("a heading").split('`').collect();
+        let object = heading.get(1).copied().unwrap_or_default();
+        let kind = heading.get(3);
+        let (sections, object) =
+            object.strip_prefix("steps.NAME").map_or((TASK, object), |rest| (catalog::STEP, rest));
+        for row in table.lines().filter_map(|line| line.strip_prefix("| `")) {
+            let (name, rest) = row.split_once("` | ").expect("a name");
+            let (shape, _) = rest.split_once(" | ").expect("a type");
+            let path = format!("{object}.{name}");
+            let path = path.trim_start_matches('.');
+            count += 1;
+            if name == "type" || path == "action.steps" {
+                let mut kinds = sections.iter().flat_map(|section| section.kinds);
+                assert!(kinds.any(|(known, _)| Some(known) == kind), "{kind:?}");
+                continue;
+            }
+            let field = sections
+                .iter()
+                .flat_map(Section::fields)
+                .filter(|field| kind.is_none_or(|kind| field.applies_to(kind)))
+                .find(|field| {
+                    field.path == path || (shape == "object" && field.path.starts_with(&format!("{path}.")))
+                })
+                .unwrap_or_else(|| panic!("{path} of {kind:?} has no control"));
+            // The state `finished` cannot be requested.
+            for choice in shape.split('`').skip(1).step_by(2).filter(|choice| *choice != "finished") {
+                let control::Control::Choice(words) = field.control else { panic!("{path} is a choice") };
+                assert!(words.split(' ').any(|word| word == choice), "{path}: {choice}");
+            }
+            assert_eq!(
+                field.path == path && field.control == control::Control::Number,
+                ["integer", "number"].contains(&shape),
+                "{path}"
+            );
+        }
+    }
+    assert!(count > 130, "only {count} fields were read");
+}
+
+#[test]
+fn an_edit_keeps_the_other_fields_and_the_other_lines_of_its_control() {
+    let mut task = json!({
+        "name": " a ", "description": "\nb\r\n", "end_at": "2027-10-31T01:30:00.123Z", "hosts": {}, "retry": {},
+        "trigger": { "type": "after", "tasks": ["7"] }, "labels": { "a=b": "\"c\"", "d": "", "e": " f\n" },
+    });
+    let page = draft(task.clone());
+    let labels = control::Control::Pairs.show(&task["labels"], &page.context) + "\nnew=1";
+    task["labels"]["new"] = "1".into();
+    task["trigger"]["tasks"] = json!(["7", "lint"]);
+    assert_eq!(edit(page, &[("labels", &labels), ("trigger.tasks", "build\nlint")]).document, task);
+}
+
+#[test]
+fn a_retry_delay_adds_no_attempts_and_a_cleared_object_is_removed() {
+    let task = draft(json!({ "per_key": { "parameter": "a" } }));
+    let edited = edit(task, &[("retry.max_delay", "1m"), ("per_key.parameter", "")]);
+    assert_eq!(edited.document, json!({ "retry": { "max_attempts": 1, "max_delay": "1m" } }));
+}
+
+#[test]
+fn another_kind_keeps_shared_fields_and_starts_in_the_zone_of_the_viewer() {
+    let task = draft(json!({ "action": { "type": "process", "shell": "ls", "env": { "A": "1" } } }));
+    let edited = edit(task, &[("action", "container"), ("trigger", "cron")]).document;
+    assert_eq!(edited["action"], json!({ "type": "container", "env": { "A": "1" } }));
+    assert_eq!(edited["trigger"]["timezone"], "Europe/Berlin");
+}
+
+#[test]
+fn steps_are_added_renamed_and_removed() {
+    let first = || draft(json!({ "steps": { "a": {}, "b": { "needs": ["a"] } } })).navigate("open:a");
+    let renamed = edit(first(), &[("step.name", "c"), ("step.action", "approval")]);
+    assert_eq!(renamed.document["steps"], json!({ "c": { "approval": {} }, "b": { "needs": ["c"] } }));
+    assert_eq!(renamed.navigate("remove:").document["steps"], json!({ "b": { "needs": [] } }));
+    assert_eq!(edit(first(), &[("step.name", "b")]).errors.len(), 1);
+    let added = edit(first().navigate("add:"), &[("step.work", "ls")]);
+    assert_eq!(added.document["steps"]["step3"]["action"]["shell"], "ls");
+}
+
+#[test]
+fn removing_a_step_keeps_the_order_of_the_others() {
+    let task = draft(json!({ "steps": { "a": {}, "b": { "needs": ["a"] }, "c": { "needs": ["b"] } } }));
+    assert_eq!(task.navigate("open:b").navigate("remove:").document["steps"]["c"]["needs"], json!(["a"]));
+}

@@ -1,0 +1,127 @@
+//! The version history of a task: who changed what and when, comparison of two versions, and links to restore
+//! one.
+
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_domain::identifier::TaskId;
+use escapement_service::DefinitionVersion;
+
+use super::differences::{Difference, differences};
+use super::formatting::{DisplayTime, counted};
+use super::frame::{Frame, Page, PageError, Visitor};
+use super::paging::{LIST_BYTES_MAX, count_within, cut_text, html_bytes, shrunk};
+
+/// Versions per page.
+const ROWS: usize = 20;
+/// The HTML of a changed value in the list of versions. A comparison is never cut.
+const VALUE_BYTES_MAX: usize = 2_000;
+const CHANGE_MARKUP_BYTES: usize = 80;
+
+#[derive(Template)]
+#[template(path = "task_history.html")]
+struct HistoryPage {
+    frame: Frame,
+    id: TaskId,
+    headline: String,
+    /// The current version.
+    present: u32,
+    may_change: bool,
+    rows: Vec<VersionRow>,
+    /// The two compared versions and their differences.
+    compared: Option<(u32, u32, Vec<Difference>)>,
+    older: Option<u32>,
+}
+
+struct VersionRow {
+    version: u32,
+    at: DisplayTime,
+    by: String,
+    /// The changes in this version; `None` for the oldest known version.
+    changes: Option<Vec<Difference>>,
+    is_cut: bool,
+}
+
+impl VersionRow {
+    fn bounded(mut self) -> Self {
+        let Some(changes) = &mut self.changes else { return self };
+        for value in changes.iter_mut().flat_map(|change| change.before.iter_mut().chain(&mut change.after)) {
+            self.is_cut |= cut_text(value, VALUE_BYTES_MAX);
+        }
+        let sizes = changes.iter().map(|change| {
+            let texts = change.before.iter().chain(&change.after).chain([&change.what]);
+            CHANGE_MARKUP_BYTES + texts.map(|text| html_bytes(text)).sum::<usize>()
+        });
+        let count = count_within(sizes, LIST_BYTES_MAX / 4);
+        self.is_cut |= count < changes.len();
+        changes.truncate(count);
+        self
+    }
+}
+
+impl HistoryPage {
+    /// Moves half of the versions to the next page.
+    fn shrink(&mut self) -> bool {
+        let moved = self.rows.drain(self.rows.len().div_ceil(2)..).next().map(|row| row.version);
+        self.older = moved.or(self.older);
+        moved.is_some()
+    }
+}
+
+/// One version of the task that the path names.
+pub(crate) async fn version(visitor: &Visitor, version: u32) -> Result<DefinitionVersion, PageError> {
+    let service = &visitor.call.service;
+    let found =
+        service.task_service().definitions(&visitor.caller, visitor.call.task()?, Some(version), 1).await?;
+    let found = found.into_iter().find(|found| found.version == version);
+    found.ok_or_else(|| {
+        Problem::not_found(format!("version {version} has been pruned or never existed")).into()
+    })
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let mut number = |name| {
+        let found = parameters.number(name, 1..=u64::from(u32::MAX));
+        found.and_then(|found| u32::try_from(found).ok())
+    };
+    let from = number("from");
+    let to = number("to");
+    let newest = number("newest");
+    parameters.finish()?;
+    let service = &visitor.call.service;
+    let caller = &visitor.caller;
+    let id = visitor.call.task()?;
+    let task = service.task_service().task(caller, id).await?;
+    let found = service.task_service().definitions(caller, id, newest, ROWS + 1).await?;
+    let row = |(place, one): (usize, &DefinitionVersion)| VersionRow {
+        version: one.version,
+        at: visitor.zone.day(one.at),
+        by: one.by.to_string(),
+        is_cut: false,
+        changes: found
+            .get(place + 1)
+            .map(|before| differences(&visitor, &before.definition, &one.definition)),
+    };
+    let compared = match (from, to) {
+        (Some(from), Some(to)) => {
+            let old = version(&visitor, from).await?;
+            let new = version(&visitor, to).await?;
+            Some((from, to, differences(&visitor, &old.definition, &new.definition)))
+        }
+        _ => None,
+    };
+    let page = HistoryPage {
+        frame: Frame::new("Tasks", task.definition.name, &visitor),
+        id,
+        headline: match task.version {
+            1 => "No changes".into(),
+            versions => format!("Changed {}", counted(versions as usize - 1, "time", "times")),
+        },
+        present: task.version,
+        may_change: caller.may_change(&task.owner).is_ok(),
+        rows: found.iter().enumerate().take(ROWS).map(row).map(VersionRow::bounded).collect(),
+        compared,
+        older: found.get(ROWS).map(|next| next.version),
+    };
+    Ok(visitor.show(&shrunk(page, HistoryPage::shrink)))
+}

@@ -1,0 +1,322 @@
+//! The page of one task. The task list is in the submodules.
+
+pub(crate) mod list;
+mod list_query;
+mod marks;
+pub(crate) mod selection;
+
+use actix_web::HttpResponse;
+use actix_web::http::header::CACHE_CONTROL;
+use actix_web::web::Form;
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_audit::definition_json;
+use escapement_documents::tasks::{defaults, minimal_fields};
+use escapement_domain::deadline::{Deadline, DeadlineRule};
+use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::schedule::DisplayedInstant;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::Trigger;
+use escapement_formats::json;
+use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::schedules::occurrence_input::pause_terms;
+use escapement_service::tasks::condition::TaskCondition;
+use escapement_service::tasks::redaction::conceal_json;
+use escapement_service::{TaskState, TaskView};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::execution_list::status_icon;
+use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
+use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
+use super::monitor::MonitorSection;
+use super::now::why;
+use super::paging::{count_within, cut_text, excerpt, html_bytes};
+use super::zone::Zone;
+
+/// Executions and upcoming fires on a task's page.
+const EXECUTIONS: usize = 30;
+const FIRES: usize = 5;
+/// The HTML of the definition, of the list of steps and of the labels, each.
+const SECTION_BYTES_MAX: usize = 14_000;
+const STEP_MARKUP_BYTES: usize = 90;
+
+#[derive(Template)]
+#[template(path = "task.html")]
+struct TaskPage {
+    frame: Frame,
+    id: String,
+    name: String,
+    description: String,
+    deadline: String,
+    loan: String,
+    icon: Option<StatusIcon>,
+    state: String,
+    schedule: String,
+    /// Each upcoming fire, with a note.
+    next: Vec<(DisplayTime, String)>,
+    monitor: Option<MonitorSection>,
+    steps: Vec<super::task_steps::DefinedStep>,
+    runs: Vec<ExecutionListRow>,
+    definition: String,
+    is_definition_cut: bool,
+    more_steps: usize,
+    more_labels: usize,
+    /// A rejected pause, and why it was rejected.
+    pause: Pause,
+    pause_errors: Pause,
+    /// Why no worker can start its execution.
+    unserved: Option<String>,
+    /// Each label, with the path of the tasks that have it.
+    labels: Vec<(String, String)>,
+    can_start: bool,
+    has_timers: bool,
+    may_create: bool,
+    may_operate: bool,
+    may_change: bool,
+    has_tests: bool,
+    is_paused: bool,
+    /// The time that the user asked about, and its explanation.
+    requested_time: String,
+    explanation: String,
+}
+
+struct ExecutionListRow {
+    id: String,
+    icon: StatusIcon,
+    at: DisplayTime,
+    lasted: String,
+    why: String,
+}
+
+const FAILING: StatusIcon = StatusIcon { shape: "no", tone: "no", label: "Failing" };
+pub(crate) const WAITING: StatusIcon = StatusIcon { shape: "hold", tone: "hold", label: "Waiting" };
+
+/// The status icon of a task; none while it is healthy and idle.
+fn icon_of(task: &TaskView, condition: TaskCondition) -> Option<StatusIcon> {
+    match condition {
+        TaskCondition { is_failing: true, .. } => Some(FAILING),
+        TaskCondition { is_running: true, .. } => Some(StatusIcon::of(Status::Running)),
+        TaskCondition { is_waiting: true, .. } => Some(WAITING),
+        _ => (task.state == TaskState::Paused).then_some(StatusIcon::PAUSED),
+    }
+}
+
+/// Formats a count with thousands separators.
+pub(crate) fn grouped(count: usize) -> String {
+    match count {
+        0..1_000 => count.to_string(),
+        _ => format!("{},{:03}", grouped(count / 1_000), count % 1_000),
+    }
+}
+
+/// Truncates user-supplied text, which bounds the size of a list.
+pub(crate) fn shortened(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 140;
+    text.char_indices()
+        .nth(CHARACTERS_MAX)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
+/// A scheduled monitor is not started manually: it would expect a ping that its job does not send.
+fn can_start(visitor: &Visitor, task: &TaskView) -> bool {
+    matches!(task.definition.trigger, Trigger::Manual)
+        || !visitor.call.service.monitor_service().is_monitor(&visitor.caller, task.id)
+}
+
+async fn runs(
+    visitor: &Visitor,
+    task: TaskId,
+    count: usize,
+) -> Result<Vec<std::sync::Arc<ExecutionRow>>, PageError> {
+    let query = ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(count) };
+    Ok(visitor.call.service.execution_service().executions(&visitor.caller, &query).await?.items)
+}
+
+impl TaskPage {
+    /// Cuts the parts that grow with the definition.
+    fn bounded(mut self) -> Self {
+        self.is_definition_cut = cut_text(&mut self.definition, SECTION_BYTES_MAX);
+        let sizes =
+            self.steps.iter().map(|step| STEP_MARKUP_BYTES + step.name.len() + html_bytes(&step.summary));
+        let steps = count_within(sizes, SECTION_BYTES_MAX);
+        self.more_steps = self.steps.drain(steps..).count();
+        let sizes = self.labels.iter().map(|(label, path)| html_bytes(label) + path.len());
+        let labels = count_within(sizes, SECTION_BYTES_MAX);
+        self.more_labels = self.labels.drain(labels..).count();
+        self
+    }
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let requested_time = parameters.text("at").unwrap_or_default();
+    let wants_definition = parameters.flag("definition");
+    parameters.finish()?;
+    let page = page(&visitor, requested_time).await?;
+    if wants_definition {
+        return Ok(HttpResponse::Ok()
+            .content_type("application/json")
+            .insert_header((CACHE_CONTROL, "no-store"))
+            .body(page.definition));
+    }
+    Ok(visitor.show(&page.bounded()))
+}
+
+async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, PageError> {
+    let service = &visitor.call.service;
+    let id = visitor.call.task()?;
+    let task = service.task_service().task(&visitor.caller, id).await?;
+    let at = visitor.zone.read(&requested_time);
+    let explained = service.schedule_service().explain(&visitor.caller, id, at, FIRES).await?;
+    let now = service.now();
+    let last = runs(visitor, id, EXECUTIONS).await?;
+    let run = |row: &std::sync::Arc<ExecutionRow>| ExecutionListRow {
+        id: row.id.to_string(),
+        icon: status_icon(visitor, row),
+        at: visitor.zone.day(row.scheduled_at),
+        lasted: row
+            .started_at
+            .map_or_else(String::new, |began| format_duration(row.finished_at.unwrap_or(now).since(began))),
+        why: excerpt(
+            visitor.zone.localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
+        ),
+    };
+    let mut definition = definition_json(&task.definition);
+    let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
+    conceal_json(&mut definition["action"]);
+    let steps = super::task_steps::rows(&definition["action"]);
+    let definition = Value::from(minimal_fields(&definition, &defaults()));
+    // The upcoming fires already show that the task is waiting for its scheduled time.
+    let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
+    let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
+    let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
+    Ok(TaskPage {
+        frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
+        id: id.to_string(),
+        steps,
+        icon: icon_of(&task, service.task_service().condition(&visitor.caller, id)),
+        state: match task.pause.until.filter(|_| task.state == TaskState::Paused) {
+            Some(until) => paused_until(&visitor.zone.day(until), task.pause.reason.as_deref()),
+            None => waits.map_or_else(String::new, |wait| visitor.zone.localize(&wait.detail)),
+        },
+        schedule: visitor.zone.localize(&explained.schedule),
+        next: explained
+            .next
+            .into_iter()
+            .map(|next| fire(visitor.zone, schedule_zone.as_deref(), next))
+            .collect(),
+        unserved: service.task_service().unserved(&visitor.caller, &[id]).remove(&id),
+        labels: labels.map(|label| (label.clone(), format!("/tasks?label={}", encoded(&label)))).collect(),
+        can_start: can_start(visitor, &task),
+        has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
+        may_create: visitor.may_create(),
+        monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
+        runs: last.iter().map(run).collect(),
+        definition: format!("{definition:#}"),
+        may_operate: visitor.may_operate(&task.owner),
+        may_change: visitor.caller.may_change(&task.owner).is_ok(),
+        has_tests: escapement_service::test_results::has_junit(&task.definition.action),
+        requested_time,
+        explanation: explained
+            .instant
+            .map_or_else(String::new, |instant| visitor.zone.localize(&instant.explanation)),
+        is_paused: task.state == TaskState::Paused,
+        deadline: deadline_sentence(&task.definition),
+        loan: loan_sentences(&task, visitor.zone),
+        description: task.definition.description,
+        name: task.definition.name,
+        is_definition_cut: false,
+        more_steps: 0,
+        more_labels: 0,
+        pause: Pause::default(),
+        pause_errors: Pause::default(),
+    })
+}
+
+/// An upcoming fire in the viewer's time zone, with the schedule's local time if it differs.
+fn fire(zone: Zone, schedule_zone: Option<&str>, next: DisplayedInstant) -> (DisplayTime, String) {
+    let own = zone.local(next.at).map_or_else(|| next.at.to_string(), |local| local.to_rfc3339());
+    let (_, time) = DisplayTime::day_and_time(&next.local);
+    let differing = schedule_zone.filter(|_| !next.local.starts_with(&zone.field(next.at)));
+    let notes = differing.map(|name| format!("{time} {name}")).into_iter().chain(next.note);
+    (zone.by_schedule(next.at, &own), notes.collect::<Vec<_>>().join("; "))
+}
+
+fn paused_until(until: &DisplayTime, reason: Option<&str>) -> String {
+    let why = reason.map_or_else(String::new, |reason| format!(": {reason}"));
+    format!("paused until {}{why}", until.full)
+}
+
+fn back(id: TaskId) -> HttpResponse {
+    see_other(&format!("/tasks/{id}"))
+}
+
+/// The pause form: end time and reason, both optional.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Pause {
+    until: String,
+    reason: String,
+}
+
+pub(crate) async fn pause(visitor: Visitor, form: Form<Pause>) -> Page {
+    let id = visitor.call.task()?;
+    let Pause { until, reason } = form.0.clone();
+    let non_blank = |text: String| Some(text).filter(|text| !text.trim().is_empty());
+    let until =
+        non_blank(until).map(|until| visitor.zone.read(&until).map_or(until, |until| until.to_string()));
+    let text = serde_json::json!({ "until": until, "reason": non_blank(reason) }).to_string();
+    let node = json::parse(text.as_bytes()).map_err(Problem::from)?;
+    let terms = match pause_terms(node, visitor.call.service.now()) {
+        Ok(terms) => terms,
+        Err(errors) => return reject_pause(&visitor, form.into_inner(), Problem::invalid(errors)).await,
+    };
+    visitor.call.service.task_service().pause_task(&visitor.caller, id, terms).await?;
+    Ok(back(id))
+}
+
+/// Shows the task's page with the input and its errors, if that page has the form.
+async fn reject_pause(visitor: &Visitor, pause: Pause, problem: Problem) -> Page {
+    let page = page(visitor, String::new()).await.ok().filter(|page| page.may_operate && !page.is_paused);
+    let Some(page) = page else { return Err(problem.into()) };
+    let mut pause_errors = Pause::default();
+    for error in problem.errors() {
+        let field =
+            if error.pointer == "/reason" { &mut pause_errors.reason } else { &mut pause_errors.until };
+        *field = visitor.zone.localize(&error.detail);
+    }
+    Ok(visitor.render_with_status(problem.status, &TaskPage { pause, pause_errors, ..page.bounded() }))
+}
+
+pub(crate) async fn resume(visitor: Visitor) -> Page {
+    let id = visitor.call.task()?;
+    visitor.call.service.task_service().resume_task(&visitor.caller, id).await?;
+    Ok(back(id))
+}
+
+/// Describes a task's loan, and why nothing can be lent; empty without `offline` and a loan.
+fn loan_sentences(task: &TaskView, zone: Zone) -> String {
+    let mut sentences = Vec::new();
+    if let Some(loan) = &task.loan {
+        sentences.push(format!("Occurrences are lent to {} until {}.", loan.host, zone.day(loan.until).full));
+        if loan.unreported > 0 {
+            let due = counted(loan.unreported, "due occurrence", "due occurrences");
+            sentences.push(format!("It has not reported {due}."));
+        }
+        if loan.is_recalled {
+            sentences.push("The loan is recalled: changes take effect when the host has returned it.".into());
+        }
+    }
+    sentences.extend(task.no_loan_reason.iter().map(|reason| format!("Nothing can be lent: {reason}.")));
+    sentences.join(" ")
+}
+
+/// Describes a task's deadline; empty if it has none.
+fn deadline_sentence(definition: &Definition) -> String {
+    DeadlineRule::of(definition).map_or_else(String::new, |DeadlineRule { deadline, zone }| match deadline {
+        Deadline::After(_) => format!("Deadline: {deadline} after the scheduled time"),
+        Deadline::TimeOfDay(_) => format!("Deadline: {deadline} ({zone})"),
+    })
+}

@@ -1,0 +1,174 @@
+//! Runs, pauses, resumes or deletes the tasks that are selected in the list.
+//!
+//! Each task is its own service call, so one rejection does not stop the others.
+
+use std::collections::BTreeSet;
+
+use actix_web::http::StatusCode;
+use actix_web::web::Form;
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_api::request::Parameters;
+use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::state::PauseTerms;
+use escapement_formats::json::ValidationError;
+use escapement_service::ServiceError;
+
+use super::can_start;
+use super::list::ROWS;
+use crate::confirm::Confirmation;
+use crate::formatting::counted;
+use crate::frame::{Frame, Page, Visitor, see_other};
+use crate::now::why;
+
+type Fields = Form<Vec<(String, String)>>;
+
+#[derive(Clone, Copy)]
+enum Action {
+    Run,
+    Pause,
+    Resume,
+    Delete,
+}
+
+impl Action {
+    const ALL: [Self; 4] = [Self::Run, Self::Pause, Self::Resume, Self::Delete];
+
+    fn participle(self) -> &'static str {
+        match self {
+            Self::Run => "started",
+            Self::Pause => "paused",
+            Self::Resume => "resumed",
+            Self::Delete => "deleted",
+        }
+    }
+}
+
+struct Selection {
+    tasks: BTreeSet<TaskId>,
+    /// The query string of the list, without its `?`.
+    query: String,
+}
+
+#[derive(Template)]
+#[template(path = "task_selection.html")]
+struct PartialResult {
+    frame: Frame,
+    /// The id and name of each task that was rejected, and the reason.
+    rejected: Vec<(TaskId, String, String)>,
+    query: String,
+}
+
+fn invalid(field: &str, detail: impl Into<String>) -> Problem {
+    Problem::invalid(vec![ValidationError { pointer: field.into(), detail: detail.into() }])
+}
+
+fn field<'a>(form: &'a Fields, wanted: &str) -> &'a str {
+    form.iter().find(|(name, _)| name == wanted).map_or("", |(_, value)| value.as_str())
+}
+
+impl Selection {
+    fn read(form: &Fields) -> Result<Self, Problem> {
+        let ids = form.iter().filter(|(name, _)| name == "task").map(|(_, id)| id.parse::<TaskId>());
+        let tasks =
+            ids.collect::<Result<BTreeSet<_>, _>>().map_err(|_| invalid("task", "`task` must be a UUID"))?;
+        if !(1..=ROWS).contains(&tasks.len()) {
+            return Err(invalid(
+                "task",
+                format!("select 1 to {ROWS} tasks in the list, then choose an action"),
+            ));
+        }
+        let query =
+            field(form, "query").trim_start_matches('?').chars().filter(char::is_ascii_graphic).collect();
+        Ok(Self { tasks, query })
+    }
+}
+
+/// Consumes the parameter with which an action returns to the list, and words it.
+pub(super) fn notice(parameters: &mut Parameters) -> Option<String> {
+    Action::ALL.into_iter().map(Action::participle).find_map(|done| {
+        let count = parameters.number(done, 1..=ROWS as u64)?;
+        Some(format!("{} {done}.", counted(count as usize, "task", "tasks")))
+    })
+}
+
+pub(crate) async fn operate(visitor: Visitor, form: Fields) -> Page {
+    let action = match field(&form, "then") {
+        "run" => Action::Run,
+        "pause" => Action::Pause,
+        "resume" => Action::Resume,
+        _ => return Err(invalid("then", "`then` must be run, pause or resume").into()),
+    };
+    apply_to_all(&visitor, Selection::read(&form)?, action).await
+}
+
+pub(crate) async fn delete(visitor: Visitor, form: Fields) -> Page {
+    let selection = Selection::read(&form)?;
+    if field(&form, "confirmed") == "yes" {
+        return apply_to_all(&visitor, selection, Action::Delete).await;
+    }
+    let mut fields = vec![("confirmed", "yes".to_owned()), ("query", selection.query.clone())];
+    let mut items = Vec::new();
+    for id in &selection.tasks {
+        fields.push(("task", id.to_string()));
+        items.push(name_of(&visitor, *id).await);
+    }
+    Ok(visitor.show(&Confirmation {
+        frame: Frame::new("Tasks", format!("Delete {}?", counted(items.len(), "task", "tasks")), &visitor),
+        consequence: "Deleting a task cancels its open executions and cannot be undone.".into(),
+        button: if items.len() == 1 { "Delete task" } else { "Delete tasks" },
+        items,
+        action: "/task-selection/delete".into(),
+        fields,
+        back: format!("/tasks?{}", selection.query),
+    }))
+}
+
+async fn name_of(visitor: &Visitor, id: TaskId) -> String {
+    let task = visitor.call.service.task_service().task(&visitor.caller, id).await;
+    task.map_or_else(|_| id.to_string(), |task| task.definition.name)
+}
+
+async fn apply_to_all(visitor: &Visitor, selection: Selection, action: Action) -> Page {
+    let Selection { tasks, query } = selection;
+    let mut rejected = Vec::new();
+    // Newest first, because a task in a chain is created after its predecessors.
+    for id in tasks.iter().rev().copied() {
+        if let Err(problem) = apply(visitor, id, action).await {
+            rejected.push((id, name_of(visitor, id).await, visitor.zone.localize(problem.detail())));
+        }
+    }
+    let done = action.participle();
+    if rejected.is_empty() {
+        let separator = if query.is_empty() { "" } else { "&" };
+        return Ok(see_other(&format!("/tasks?{query}{separator}{done}={}", tasks.len())));
+    }
+    let title =
+        format!("{} of {} {done}", tasks.len() - rejected.len(), counted(tasks.len(), "task", "tasks"));
+    let page = PartialResult { frame: Frame::new("Tasks", title, visitor), rejected, query };
+    Ok(visitor.render_with_status(StatusCode::CONFLICT, &page))
+}
+
+async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Problem> {
+    let tasks = visitor.call.service.task_service();
+    let caller = &visitor.caller;
+    match action {
+        Action::Pause => drop(tasks.pause_task(caller, id, PauseTerms::NONE).await?),
+        Action::Resume => drop(tasks.resume_task(caller, id).await?),
+        Action::Delete => tasks.delete_task(caller, id, None).await?,
+        Action::Run if !can_start(visitor, &tasks.task(caller, id).await?) => {
+            return Err(invalid("task", "it monitors a job that runs elsewhere"));
+        }
+        Action::Run => match tasks.run_task(caller, id).await {
+            Ok(row) if row.status == Status::Skipped => {
+                return Err(invalid("task", format!("skipped: {}", why(&row))));
+            }
+            Err(ServiceError::Invalid { .. }) => {
+                return Err(invalid("task", "it needs parameters: run it from its page"));
+            }
+            started => drop(started?),
+        },
+    }
+    Ok(())
+}

@@ -1,0 +1,200 @@
+//! The pages of test results: an execution's cases, a task's flakiest cases, and the history of one case.
+
+use askama::Template;
+use escapement_api::handlers::test_results::{executions, status};
+use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::timestamp::Span;
+use escapement_service::test_results::{CaseCounts, CaseStatus, FlakyCase, MergedCase};
+
+use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
+use super::frame::{Frame, Page, Visitor, encoded};
+use super::paging::{first_row, fitted};
+
+#[derive(Template)]
+#[template(path = "test_results.html")]
+struct TestsPage {
+    frame: Frame,
+    task: TaskId,
+    /// The path and the text of the link after the task's.
+    parent: Option<(String, &'static str)>,
+    headline: String,
+    about: String,
+    /// The path of the page, if its cases can be searched.
+    search_path: Option<String>,
+    search: String,
+    problems: Vec<String>,
+    /// The text and the path of each filter, and whether it is selected.
+    filters: Vec<(String, String, bool)>,
+    rows: Vec<CaseRow>,
+    /// The path of the next page.
+    next: Option<String>,
+}
+
+struct CaseRow {
+    icon: StatusIcon,
+    /// The case's name and the path of its history. Absent in the history itself.
+    case: Option<(String, String)>,
+    execution: ExecutionId,
+    at: DisplayTime,
+    step: String,
+    detail: String,
+    message: String,
+}
+
+impl TestsPage {
+    fn new(visitor: &Visitor, task: TaskId, headline: String, problems: Vec<String>) -> Self {
+        let name = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), task);
+        Self {
+            frame: Frame::new("Tasks", name.unwrap_or_else(|| "A deleted task".into()), visitor),
+            task,
+            parent: None,
+            headline,
+            about: String::new(),
+            search_path: None,
+            search: String::new(),
+            problems,
+            filters: Vec::new(),
+            rows: Vec::new(),
+            next: None,
+        }
+    }
+}
+
+/// The cases of an execution or a workflow run.
+pub(crate) async fn of_execution(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let only = status(&mut parameters);
+    let search = parameters.text("search").unwrap_or_default();
+    let start = first_row(&mut parameters);
+    parameters.finish()?;
+    let service = &visitor.call.service;
+    let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
+    let tests = service.test_result_service().execution_tests(&visitor.caller, row.id).await?;
+    let counts = tests.counts();
+    let path = |status: Option<CaseStatus>, start: usize| {
+        let filter = status.map(|status| format!("&status={}", status.name())).unwrap_or_default();
+        format!("/executions/{}/tests?start={start}{filter}&search={}", row.id, encoded(&search))
+    };
+    let part = search.trim().to_lowercase();
+    let mut cases: Vec<&MergedCase> = tests
+        .cases
+        .iter()
+        .filter(|case| part.is_empty() || case.name.to_lowercase().contains(&part))
+        .collect();
+    let filter = |status: CaseStatus| {
+        let count = cases.iter().filter(|case| case.status == status).count();
+        // The headline counts flaky cases as passed.
+        let label = if status == CaseStatus::Passed { "Passed, not flaky" } else { icon(status).label };
+        let text = format!("{label} ({count})");
+        (count > 0).then(|| (text, path(Some(status), 0), only == Some(status)))
+    };
+    let all = (format!("All ({})", cases.len()), path(None, 0), only.is_none());
+    let filters: Vec<_> =
+        std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
+    cases.retain(|case| only.is_none_or(|only| only == case.status));
+    let named =
+        |case: &&MergedCase| CaseRow { case: Some(link(row.task, &case.name)), ..case_row(&visitor, case) };
+    let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
+    let about = if row.status.is_final() {
+        "The results of all attempts, merged."
+    } else {
+        "The execution has not ended. Results appear after each attempt."
+    };
+    Ok(visitor.show(&fitted(|limit| TestsPage {
+        parent: Some((format!("/executions/{}", row.id), "execution")),
+        about: about.into(),
+        search_path: (counts.total() > 0).then(|| format!("/executions/{}/tests", row.id)),
+        search: search.clone(),
+        filters: filters.clone(),
+        rows: cases.iter().skip(start).take(limit).map(named).collect(),
+        next: (cases.len() > start + limit).then(|| path(only, start + limit)),
+        ..TestsPage::new(&visitor, row.task, headline.clone(), tests.problems.clone())
+    })))
+}
+
+/// The flakiest cases of a task, or with `case` the history of one.
+pub(crate) async fn of_task(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let name = parameters.text("case");
+    let executions = executions(&mut parameters);
+    let start = first_row(&mut parameters);
+    parameters.finish()?;
+    let task = visitor.call.task()?;
+    let service = visitor.call.service.test_result_service();
+    let latest =
+        |count: usize| format!("the latest {} with test results", counted(count, "execution", "executions"));
+    let case = name.as_ref().map(|name| format!("&case={}", encoded(name))).unwrap_or_default();
+    let next = |count: usize, limit: usize| {
+        (count > start + limit)
+            .then(|| format!("/tasks/{task}/tests?executions={executions}&start={}{case}", start + limit))
+    };
+    let Some(name) = name else {
+        let found = service.flaky_cases(&visitor.caller, task, executions).await?;
+        let count = found.cases.len();
+        let headline = match count {
+            0 => "No flaky test cases".into(),
+            _ => counted(count, "flaky test case", "flaky test cases"),
+        };
+        return Ok(visitor.show(&fitted(|limit| TestsPage {
+            about: format!("Cases that failed and then passed, in {}.", latest(found.executions)),
+            rows: found
+                .cases
+                .iter()
+                .skip(start)
+                .take(limit)
+                .map(|case| flaky_row(&visitor, task, case))
+                .collect(),
+            next: next(count, limit),
+            ..TestsPage::new(&visitor, task, headline.clone(), found.problems.clone())
+        })));
+    };
+    let history = service.case_history(&visitor.caller, task, &name, executions).await?;
+    let counts: CaseCounts = history.results.iter().map(|case| case.status).collect();
+    Ok(visitor.show(&fitted(|limit| TestsPage {
+        parent: Some((format!("/tasks/{task}/tests"), "flaky tests")),
+        about: format!("{counts} in {}.", latest(history.executions)),
+        rows: history.results.iter().skip(start).take(limit).map(|case| case_row(&visitor, case)).collect(),
+        next: next(history.results.len(), limit),
+        ..TestsPage::new(&visitor, task, name.clone(), history.problems.clone())
+    })))
+}
+
+fn link(task: TaskId, name: &str) -> (String, String) {
+    (name.to_owned(), format!("/tasks/{task}/tests?case={}", encoded(name)))
+}
+
+fn case_row(visitor: &Visitor, case: &MergedCase) -> CaseRow {
+    let duration = case.duration_ms.map(|millis| format_duration(Span(millis)));
+    let attempts = (case.attempts > 1).then(|| format!("{} attempts", case.attempts));
+    CaseRow {
+        icon: icon(case.status),
+        case: None,
+        execution: case.source.execution,
+        at: visitor.zone.day(case.source.scheduled_at),
+        step: case.source.label(),
+        detail: attempts.into_iter().chain(duration).collect::<Vec<_>>().join(", "),
+        message: case.message.clone().unwrap_or_default(),
+    }
+}
+
+fn flaky_row(visitor: &Visitor, task: TaskId, case: &FlakyCase) -> CaseRow {
+    CaseRow {
+        icon: icon(CaseStatus::Flaky),
+        case: Some(link(task, &case.name)),
+        execution: case.last.execution,
+        at: visitor.zone.day(case.last.scheduled_at),
+        step: case.last.label(),
+        detail: format!("flaky in {} of {}, failed in {}", case.flaky, case.results, case.failed),
+        message: case.message.clone().unwrap_or_default(),
+    }
+}
+
+fn icon(status: CaseStatus) -> StatusIcon {
+    match status {
+        CaseStatus::Failed => StatusIcon::of(Status::Failed),
+        CaseStatus::Flaky => StatusIcon { label: "Flaky", ..StatusIcon::of(Status::Retrying) },
+        CaseStatus::Passed => StatusIcon { label: "Passed", ..StatusIcon::of(Status::Succeeded) },
+        CaseStatus::Skipped => StatusIcon::of(Status::Skipped),
+    }
+}

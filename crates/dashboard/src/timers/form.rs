@@ -1,0 +1,179 @@
+//! The form that sets a timer, or changes a pending one.
+
+use std::collections::BTreeMap;
+
+use actix_web::http::StatusCode;
+use actix_web::web::Form;
+use askama::Template;
+use escapement_api::problem::Problem;
+use escapement_documents::tasks::{is_required_parameter, typed_value};
+use escapement_domain::json::Json;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::timer::Timer;
+use escapement_formats::json::{self, ValidationError};
+use escapement_service::{ServiceError, TaskView};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::timer_task;
+use crate::frame::{Frame, Page, Visitor, encoded, see_other};
+use crate::zone::Zone;
+
+/// The text of each input, by name.
+type TimerEntries = BTreeMap<String, String>;
+
+#[derive(Template)]
+#[template(path = "timer_form.html")]
+struct TimerFormPage<'a> {
+    frame: Frame,
+    task: &'a TaskView,
+    /// The legend and the inputs of each group.
+    groups: [(&'static str, Vec<TimerInput>); 2],
+    /// The errors that belong to no input.
+    errors: Vec<ValidationError>,
+}
+
+struct TimerInput {
+    name: String,
+    label: String,
+    value: String,
+    hint: String,
+    error: String,
+}
+
+fn schema_of(parameter: &Parameter) -> Value {
+    serde_json::from_str(&parameter.schema).unwrap_or_default()
+}
+
+fn hint_of(parameter: &Parameter) -> String {
+    let schema = schema_of(parameter);
+    let default = parameter
+        .default
+        .as_deref()
+        .map(str::to_owned)
+        .or_else(|| schema.get("default").map(Value::to_string));
+    let hints = [
+        schema["description"].as_str().map(str::to_owned),
+        is_required_parameter(parameter).then(|| "Required".into()),
+        schema["type"].as_str().map(|kind| format!("Type: {kind}")),
+        schema.get("enum").map(|choices| format!("One of `{choices}`")),
+        default.map(|default| format!("Default: `{default}`")),
+    ];
+    hints.into_iter().flatten().collect::<Vec<_>>().join(" · ")
+}
+
+fn page(
+    visitor: &Visitor,
+    task: &TaskView,
+    entered: &TimerEntries,
+    mut errors: Vec<ValidationError>,
+) -> Page {
+    visitor.caller.may_operate(&task.owner)?;
+    let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    // One input stands for both `in` and `at`, so the API's message about either may not fit.
+    for error in errors.iter_mut().filter(|error| error.pointer == "/in" || error.pointer == "/at") {
+        error.pointer = "/in".into();
+        let text = entered.get("when").map_or("", |text| text.trim());
+        if text.is_empty() {
+            error.detail = "a delay or a time is required".into();
+        } else if text.contains(':') {
+            error.detail = format!("`{text}` is not a valid date and time in {}", visitor.zone.name());
+        }
+    }
+    let mut input = |name: &str, pointer: &str, label: &str, hint: &str| {
+        let own =
+            errors.iter().position(|error| format!("{}/", error.pointer).starts_with(&format!("{pointer}/")));
+        TimerInput {
+            name: name.into(),
+            label: label.into(),
+            value: entered.get(name).cloned().unwrap_or_default(),
+            hint: hint.into(),
+            error: own.map(|at| errors.remove(at).detail).unwrap_or_default(),
+        }
+    };
+    let now = visitor.zone.field(visitor.call.service.now()).replace('T', " ");
+    let when = format!("A delay such as `in 30m`, or a time in {} such as `{now}`.", visitor.zone.name());
+    let timer = vec![
+        input("key", "/key", "Key", "Such as `order-17`. A pending timer with the same key is replaced."),
+        input("when", "/in", "When", &when),
+        input(
+            "max_delay",
+            "/max_delay",
+            "Maximum delay",
+            "Optional. It fires at most this long after its key was first set.",
+        ),
+    ];
+    let parameters = task.definition.parameters.iter().map(|(name, parameter)| {
+        input(&format!("parameter.{name}"), &format!("/parameters/{name}"), name, &hint_of(parameter))
+    });
+    let groups = [("Timer", timer), ("Parameters", parameters.collect())];
+    let frame = Frame::new("Timers", format!("Set a timer for {}", task.definition.name), visitor);
+    Ok(visitor.render_with_status(status, &TimerFormPage { frame, task, groups, errors }))
+}
+
+fn values_of(timer: &Timer) -> BTreeMap<String, &RawValue> {
+    timer.parameters().and_then(|values| serde_json::from_str(values).ok()).unwrap_or_default()
+}
+
+/// A value as a browser returns it from the form, with LF for each line break.
+fn text_of(value: &RawValue) -> String {
+    serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned()).replace("\r\n", "\n")
+}
+
+pub(crate) async fn show(visitor: Visitor) -> Page {
+    let mut parameters = visitor.call.parameters()?;
+    let key = parameters.text("key").unwrap_or_default();
+    parameters.finish()?;
+    let (task, _) = timer_task(&visitor).await?;
+    let mut entered = TimerEntries::new();
+    if let Some(timer) = visitor.call.service.timer_service().timer(&visitor.caller, task.id, &key).await? {
+        entered.insert("when".into(), visitor.zone.field(timer.id().at).replace('T', " "));
+        entered.extend(
+            values_of(&timer).into_iter().map(|(name, value)| (format!("parameter.{name}"), text_of(value))),
+        );
+    }
+    entered.insert("key".into(), key);
+    page(&visitor, &task, &entered, Vec::new())
+}
+
+/// The API's request for a form. Unchanged inputs keep the exact time and values of the pending timer, which
+/// their text cannot always express.
+fn request_body(task: &TaskView, entered: &TimerEntries, pending: Option<&Timer>, zone: Zone) -> String {
+    let field = |name: &str| entered.get(name).map_or("", |text| text.trim());
+    let local = field("when").replacen(' ', "T", 1);
+    let unchanged = pending.map(|timer| timer.id().at).filter(|at| zone.field(*at) == local);
+    let (name, due) = match unchanged.or_else(|| zone.read(&local)) {
+        Some(at) => ("at", at.to_string()),
+        None => ("in", field("when").trim_start_matches("in ").trim_start_matches('+').to_owned()),
+    };
+    let stored = pending.map(values_of).unwrap_or_default();
+    let values = task.definition.parameters.iter().filter_map(|(name, parameter)| {
+        let text = entered.get(&format!("parameter.{name}"))?.replace("\r\n", "\n");
+        let value = match stored.get(name) {
+            Some(value) if text_of(value) == text => value.get().to_owned(),
+            _ if text.is_empty() => return None,
+            _ => typed_value(&schema_of(parameter), &text),
+        };
+        Some((name.clone(), Json::Plain(value)))
+    });
+    let max_delay = Value::from(Some(field("max_delay")).filter(|text| !text.is_empty()));
+    let values = Json::Object(values.collect());
+    format!(r#"{{"{name}":{},"max_delay":{max_delay},"parameters":{values}}}"#, Value::from(due))
+}
+
+pub(crate) async fn set(visitor: Visitor, form: Form<TimerEntries>) -> Page {
+    let (task, _) = timer_task(&visitor).await?;
+    let service = visitor.call.service.timer_service();
+    let key = form.get("key").map_or("", String::as_str);
+    let pending = service.timer(&visitor.caller, task.id, key).await?;
+    let body = request_body(&task, &form, pending.as_ref(), visitor.zone);
+    let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
+    match service.set_timer(&visitor.caller, task.id, key, node).await {
+        Ok((is_new, _)) => {
+            let done = if is_new { "set" } else { "replaced" };
+            Ok(see_other(&format!("/tasks/{}/timers?key={}&done={done}", task.id, encoded(key))))
+        }
+        Err(ServiceError::Invalid { faults }) => page(&visitor, &task, &form, faults),
+        Err(error) => Err(error.into()),
+    }
+}
