@@ -1,11 +1,15 @@
 #!/usr/bin/env python3
-"""Builds the release binary, runs every benchmark once, and writes the figures into benches/README.md."""
+"""Usage: run.py [BINARY]. Runs every benchmark, and writes the figures into benches/README.md.
+
+Without a binary, it makes a release build first.
+"""
 
 import datetime
 import http.client
 import json
 import os
 import re
+import shutil
 import socket
 import statistics
 import subprocess
@@ -19,7 +23,8 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "benches" / "README.md"
-PROGRAM = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "escapement"
+RELEASE_BUILD = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "escapement"
+PROGRAM = Path(sys.argv[1]).resolve() if len(sys.argv) > 1 else RELEASE_BUILD
 START_TIMEOUT_SECONDS = 120
 REQUEST_REPEATS = 5
 
@@ -31,7 +36,6 @@ THROUGHPUT = [
     ("100,000 HTTP calls due at once", "calls --tasks 100000", 3),
     ("the same on three nodes", "calls --nodes 3 --tasks 100000", 3),
     ("HTTP calls of 100,000 timers due at once", "timer-calls --timers 100000", 3),
-    ("the same with 1,000,000", "timer-calls --timers 1000000", 1),
     ("100,000 no-op tasks due at once", "fires --tasks 100000", 3),
     ("creates", "creates --clients 64 --seconds 5", 3),
     ("creates on three nodes", "creates --nodes 3 --clients 256 --seconds 5", 3),
@@ -68,7 +72,16 @@ RESOURCES = [
         "agents --clients 5000",
         "{cpu_percent:.1f} % of a core; {memory_added_mib:,.0f} MiB added; {per_second:,.0f} hosts per second",
     ),
+    (
+        "moving a tenant between two clusters",
+        "tenant-move --nodes 3 --tasks 100000 --history 100000",
+        "{tenant_move[events]:,} events in {seconds:.0f} s; a pause of {tenant_move[pause_ms]:,} ms, or "
+        "{tenant_move[pause_per_failover]:.1f} failovers; other tenants at most {tenant_move[source_bystander_ms]:,} "
+        "ms late on the source and {tenant_move[target_bystander_ms]:,} ms on the target",
+    ),
 ]
+# Arguments of `floors.py`, and the floor.
+FLOORS = [("calls 100000", "`wrk` against the same Node.js server"), ("programs 3000", "`xargs -P4`")]
 REQUESTS = [
     "/",
     "/tasks",
@@ -116,6 +129,13 @@ def throughput_row(label: str, arguments: str, reports: list[Report]) -> Row:
     percentiles = [median(reports, field) for field in ("p50_ms", "p99_ms")]
     memory = median(reports, "memory_peak_mib")
     return [label, f"`{arguments}`", str(len(reports)), median(reports, "per_second"), spread, *percentiles, memory]
+
+
+def floor_row(arguments: str, floor: str) -> Row:
+    command = [sys.executable, str(ROOT / "benches" / "floors.py"), str(PROGRAM), *arguments.split()]
+    report = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+    print(json.dumps(report), flush=True)
+    return [f"`{arguments}`", floor, str(report["share_of_floor"]), str(report["escapement"]["busy_cores"])]
 
 
 @contextmanager
@@ -170,10 +190,11 @@ def describe_run(reports: list[Report]) -> str:
 
     limits = [report["limit"] for report in reports]
     memory_gib = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
+    processor = [*re.findall(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text()), os.uname().machine][0]
     rows = [
         ["date", datetime.datetime.now(datetime.UTC).date().isoformat()],
         ["build", f"{output(str(PROGRAM), '--version')}, rustc {output('rustc', '--version').split()[1]}"],
-        ["machine", f"{os.cpu_count()} cores, {memory_gib:.0f} GiB of memory"],
+        ["machine", f"{os.cpu_count()} cores of {processor}, {memory_gib:.0f} GiB of memory"],
         ["disk sync, p50 and p99", f"{median(limits, 'fsync_p50_ms')} ms, {median(limits, 'fsync_p99_ms')} ms"],
         ["loopback round trip", f"{median(limits, 'loopback_round_trip_us')} µs"],
     ]
@@ -196,7 +217,11 @@ def write_sections(sections: dict[str, str]) -> None:
 
 
 def main() -> None:
-    subprocess.run(["cargo", "build", "--release", "--locked"], check=True, cwd=ROOT)
+    if missing := [tool for tool in ("node", "wrk") if not shutil.which(tool)]:
+        sys.exit(f"the floors need {' and '.join(missing)} on the PATH")
+    if PROGRAM == RELEASE_BUILD:
+        subprocess.run(["cargo", "build", "--release", "--locked"], check=True, cwd=ROOT)
+    floors = [floor_row(*floor) for floor in FLOORS]
     all_reports, throughput, resources = [], [], []
     with tempfile.TemporaryDirectory() as directory:
         large = throughput_row(*LARGE, [bench(LARGE[1], "--data", directory)])
@@ -207,13 +232,14 @@ def main() -> None:
         all_reports += reports
     for label, arguments, result in RESOURCES:
         report = bench(arguments)
-        resources.append([label, f"`{arguments}`", result.format(**report), number(report["memory_mib"])])
+        resources.append([label, f"`{arguments}`", result.format(**report), median([report], "memory_mib")])
     header = ["benchmark", "command", "runs", "per second", "range", "p50 ms", "p99 ms", "peak MiB"]
     write_sections(
         {
             "conditions": describe_run(all_reports),
             "throughput": table(header, [*throughput, large]),
             "resources": table(["benchmark", "command", "result", "resident MiB"], resources),
+            "floors": table(["work and count", "floor", "share of its rate", "busy cores"], floors),
             "requests": table(["request", "first ms", "median ms"], requests),
         }
     )
