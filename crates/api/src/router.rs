@@ -1,6 +1,6 @@
 //! Builds the router from the [route table](super::routes).
 //!
-//! Invariant: a handler is only reachable through [`authorization`], with the access that its entry declares.
+//! Invariant: a handler is only reachable through `authorization`, with the access that its entry declares.
 
 use std::rc::Rc;
 

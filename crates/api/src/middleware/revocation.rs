@@ -4,7 +4,7 @@
 //! have been proposed, and a 401 would tell the client that nothing happened. The only write that waits for
 //! long, a lease, calls [`Credential::check`] itself between proposals.
 //!
-//! A request that ends within [`CHECK_INTERVAL`] is not checked again.
+//! A request that ends within `CHECK_INTERVAL` is not checked again.
 
 use std::cell::Cell;
 use std::pin::Pin;
