@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
+use actix_service::boxed::rc_service;
+use actix_service::fn_service;
 use actix_web::FromRequest as _;
 use actix_web::dev::Payload;
 use actix_web::error::PayloadError;
@@ -16,10 +18,11 @@ use escapement_service::testing::TestNode;
 use escapement_telemetry::Metrics;
 use futures::stream::{self, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::{Api, SECRET, manual, text};
-use crate::{ServeError, ServeOptions, listen, serve};
+use crate::connection::Connection;
+use crate::{ServeError, ServeOptions, http2, listen, serve};
 
 fn start(node: &TestNode, address: SocketAddr) -> Result<crate::ServerHandle, ServeError> {
     let keys = Keys::from_bytes(SECRET).expect("a key");
@@ -123,6 +126,25 @@ async fn an_http2_request_runs_to_its_end_after_its_client_gives_up() {
     };
     tokio::time::timeout(Duration::from_secs(20), counted).await.expect("the request ends and is counted");
     server.stop().await;
+}
+
+#[actix_web::test]
+async fn a_silent_http2_client_is_disconnected() {
+    const PART_OF_THE_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let keep_alive = Duration::from_millis(100);
+    let node = TestNode::start();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    for opening in [PART_OF_THE_PREFACE, PREFACE_AND_SETTINGS] {
+        let mut client = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
+        client.write_all(opening).await.expect("sent");
+        let (stream, _) = listener.accept().await.expect("a connection");
+        let (connection, _) =
+            Connection::accept(stream, None, node.service.clone().into()).await.expect("accepted");
+        let application = rc_service(fn_service(async |_| Ok(actix_http::Response::ok())));
+        let serving = http2::serve(connection, None, application, keep_alive, std::future::pending());
+        tokio::time::timeout(Duration::from_secs(20), serving).await.expect("the server disconnects");
+    }
 }
 
 #[actix_web::test]
