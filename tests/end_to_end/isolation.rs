@@ -13,6 +13,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::definitions::{await_status, cancel, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::notice::skip;
+use crate::harness::ports::free_port;
 use crate::harness::program::{command, is_process_alive, prefixed};
 use crate::harness::wait::{eventually, until};
 
@@ -397,8 +398,9 @@ fn a_node_with_an_unusable_process_user_refuses_to_start_and_explains_why() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::set_permissions(directory.path(), Permissions::from_mode(0o700)).expect("set");
     let data = directory.path().join("data").display().to_string();
+    let address = format!("127.0.0.1:{}", free_port());
     let start = |user: &str| -> Output {
-        let mut command = command(&["dev", "--listen", "127.0.0.1:9", "--data", &data]);
+        let mut command = command(&["dev", "--listen", &address, "--data", &data]);
         command.env(USER, user).output().expect("the program starts")
     };
     let is_root = rustix::process::geteuid().is_root();
