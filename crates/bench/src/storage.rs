@@ -21,6 +21,8 @@ const POLL: Duration = Duration::from_millis(500);
 const DISK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 /// Disk usage is stable after this many equal samples in a row.
 const STABLE_SAMPLES: usize = 5;
+/// Samples that differ by less are equal. Even an idle node adds a kilobyte to its read models twice a minute.
+const STABLE_TOLERANCE_BYTES: u64 = 16 * 1024;
 /// Maximum wait for stable disk usage.
 const STABLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The categories of disk usage that a node reports.
@@ -102,7 +104,8 @@ async fn stable_disk_usage(load: &Load) -> Result<[u64; KINDS.len()], Failure> {
     while same < STABLE_SAMPLES && waited.elapsed() < STABLE_TIMEOUT {
         tokio::time::sleep(DISK_POLL_INTERVAL).await;
         let now = disk_usage(load).await?;
-        same = if now == last { same + 1 } else { 0 };
+        let is_equal = now.iter().zip(last).all(|(now, last)| now.abs_diff(last) < STABLE_TOLERANCE_BYTES);
+        same = if is_equal { same + 1 } else { 0 };
         last = now;
         progress.show(same as u64, STABLE_SAMPLES as u64);
     }
