@@ -57,6 +57,15 @@ fn assert_no_violations(violations: &[String], rule: &str) {
 
 /// The names of all direct and transitive dependencies of a package.
 fn dependencies(package: &str) -> BTreeSet<String> {
+    related_packages("--package", package)
+}
+
+/// The names of all packages in the binary that depend on a package, directly or not.
+fn dependents(package: &str) -> BTreeSet<String> {
+    related_packages("--invert", package)
+}
+
+fn related_packages(option: &str, package: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .args([
             "tree",
@@ -69,7 +78,7 @@ fn dependencies(package: &str) -> BTreeSet<String> {
             "--format",
             "{p}",
         ])
-        .args(["--package", package])
+        .args([option, package])
         .current_dir(root())
         .output()
         .expect("cargo runs");
@@ -138,6 +147,26 @@ fn no_layer_depends_on_what_it_must_not_contain() {
     check_absent("escapement-executor", &["escapement-store", "sled"]);
     check_absent("escapement-documents", &["escapement-store", "sled"]);
     check_absent("escapement", &["escapement-simulator", "escapement-cost"]);
+}
+
+/// Below level 2, a crate calls the instances of generic code that its dependencies have compiled, even those of
+/// `Vec<u8>`. If they are unoptimized, so is much of the crate.
+#[test]
+fn no_release_crate_reuses_unoptimized_code() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the manifest");
+    let manifest: toml::Table = manifest.parse().expect("TOML");
+    let overrides = manifest["profile"]["release"]["package"].as_table().expect("a table");
+    let level = |package: &str| overrides.get(package)?.get("opt-level")?.as_integer();
+    let mut violations = Vec::new();
+    for unoptimized in overrides.keys().filter(|package| level(package) == Some(0)) {
+        // The root crate only starts a node.
+        for dependent in dependents(unoptimized).iter().filter(|package| *package != "escapement") {
+            if !matches!(level(dependent), Some(0 | 2 | 3)) {
+                violations.push(format!("{dependent} depends on {unoptimized}"));
+            }
+        }
+    }
+    assert_no_violations(&violations, "a crate at level 1, \"s\" or \"z\" has no dependency at level 0");
 }
 
 #[test]
