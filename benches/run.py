@@ -135,7 +135,8 @@ def floor_row(arguments: str, floor: str) -> Row:
     command = [sys.executable, str(ROOT / "benches" / "floors.py"), str(PROGRAM), *arguments.split()]
     report = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
     print(json.dumps(report), flush=True)
-    return [f"`{arguments}`", floor, str(report["share_of_floor"]), str(report["escapement"]["busy_cores"])]
+    node = report["escapement"]
+    return [f"`{arguments}`", number(node["per_second"]), floor, str(report["share_of_floor"]), str(node["busy_cores"])]
 
 
 @contextmanager
@@ -239,7 +240,7 @@ def main() -> None:
             "conditions": describe_run(all_reports),
             "throughput": table(header, [*throughput, large]),
             "resources": table(["benchmark", "command", "result", "resident MiB"], resources),
-            "floors": table(["work and count", "floor", "share of its rate", "busy cores"], floors),
+            "floors": table(["work and count", "per second", "floor", "share of its rate", "busy cores"], floors),
             "requests": table(["request", "first ms", "median ms"], requests),
         }
     )
