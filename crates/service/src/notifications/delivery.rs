@@ -70,19 +70,15 @@ impl<'a> NotificationService<'a> {
             tokio::time::sleep(PAUSE).await;
             return Ok(());
         };
-        let is_changed = |replica: &Replica| {
-            let stored =
-                replica.tenant_number(tenant).and_then(|tenant| replica.notifications().get(tenant, name));
-            stored.is_none_or(|stored| stored.version != version).then_some(())
-        };
+        let is_changed = |replica: &Replica| (!has_version(replica, tenant, name, version)).then_some(());
         tokio::select! {
             biased;
             () = self.until(is_changed) => Ok(()),
-            done = self.serve(tenant, name) => done,
+            done = self.serve(tenant, name, version) => done,
         }
     }
 
-    async fn serve(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
+    async fn serve(self, tenant: &str, name: &str, version: u32) -> Result<(), ServiceError> {
         let caller = notifier(tenant, format!("notification-{name}").into());
         if !self.configure(&caller, name).await? {
             self.until_decryptable(tenant, name).await;
@@ -92,7 +88,8 @@ impl<'a> NotificationService<'a> {
         let destinations: Vec<Arc<str>> = tracker.outboxes().keys().cloned().collect();
         drop(tracker);
         let observers = [Log::Tenant, Log::Cluster, Log::Replay].map(|log| self.observe(tenant, name, log));
-        let senders = destinations.iter().map(|destination| self.send_all(&caller, name, destination));
+        let senders =
+            destinations.iter().map(|destination| self.send_all(&caller, name, version, destination));
         tokio::select! {
             biased;
             never = self.report_undecryptable(tenant, name) => match never {},
@@ -134,10 +131,16 @@ impl<'a> NotificationService<'a> {
         }
     }
 
-    async fn send_all(self, caller: &Caller, name: &str, destination: &Arc<str>) -> Infallible {
+    async fn send_all(self, caller: &Caller, name: &str, version: u32, destination: &Arc<str>) -> Infallible {
         let tenant = caller.tenant();
+        // Saving a notification queues its undelivered messages again, and soon cancels this loop. A message that
+        // it began to send in between would be sent twice.
+        let next = |replica: &Replica| {
+            next_message(replica, tenant, name, destination)
+                .filter(|_| has_version(replica, tenant, name, version))
+        };
         loop {
-            let number = self.until(|replica| next_message(replica, tenant, name, destination)).await;
+            let number = self.until(next).await;
             if let Err(error) = self.send_next(caller, name, destination, number).await {
                 tracing::debug!(tenant, notification = name, %error, "cannot record a delivery; will retry");
                 tokio::time::sleep(PAUSE).await;
@@ -246,6 +249,11 @@ impl<'a> NotificationService<'a> {
             tokio::time::sleep(CHECK_INTERVAL_MIN).await;
         }
     }
+}
+
+fn has_version(replica: &Replica, tenant: &str, name: &str, version: u32) -> bool {
+    let stored = replica.tenant_number(tenant).and_then(|tenant| replica.notifications().get(tenant, name));
+    stored.is_some_and(|stored| stored.version == version)
 }
 
 /// The number of the message at the head of an outbox.
