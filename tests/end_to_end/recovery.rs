@@ -160,8 +160,10 @@ fn a_node_that_recovers_runs_nothing_and_its_repair_is_audited() {
                 && warnings.contains("waiting for node 3")
         });
     }
-    let status = cluster.api(1).get("/api/cluster/status?consistency=local");
-    assert_eq!(status["nodes"][1]["work"], "recovering", "{status}");
+    // A round of reports that began while node 2 was down hides its recovery until the next round.
+    until("node 2 is shown as recovering", || {
+        cluster.api(1).get("/api/cluster/status?consistency=local")["nodes"][1]["work"] == "recovering"
+    });
     let readiness = cluster.api(2).send("GET", "/readyz", &[], None).expect(503).to_string();
     assert!(readiness.contains("recovering"), "{readiness}");
     await_metric(&cluster.api(2), "escapement_damaged_files{kind=\"raft_log\"} 1");
