@@ -36,6 +36,18 @@ pub struct Applied {
     pub copied: Arc<Vec<Record>>,
 }
 
+impl Applied {
+    pub(crate) fn weight(&self) -> u64 {
+        self.records.iter().chain(self.copied.iter()).map(|record| weight_of(record) as u64).sum()
+    }
+}
+
+/// How many ordinary records take the memory of this one. Backlogs are limited by weight, because a record can be a
+/// thousand times the usual size.
+pub(crate) fn weight_of(record: &Record) -> usize {
+    1 + record.body.len() / 512
+}
+
 /// The replicated state on this node.
 #[derive(Debug)]
 pub struct Machine {
@@ -45,6 +57,8 @@ pub struct Machine {
     restored: AtomicU64,
     /// How many records were published.
     recorded: AtomicU64,
+    /// The [weight](weight_of) of those records.
+    weight: AtomicU64,
     subscribers: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Applied>>>,
 }
 
@@ -55,6 +69,7 @@ impl Default for Machine {
             applied: watch::Sender::new(0),
             restored: AtomicU64::new(0),
             recorded: AtomicU64::new(0),
+            weight: AtomicU64::new(0),
             subscribers: Mutex::new(BTreeMap::new()),
         }
     }
@@ -146,8 +161,13 @@ impl Machine {
         self.restored.load(Ordering::SeqCst)
     }
 
-    /// Number of records published since startup. A subscriber can compare it with its own count to find its
+    /// The weight of the records published since startup. A subscriber can compare it with its own sum to find its
     /// backlog.
+    pub(crate) fn weight(&self) -> u64 {
+        self.weight.load(Ordering::SeqCst)
+    }
+
+    /// Number of records published since startup.
     #[must_use]
     pub fn recorded(&self) -> u64 {
         self.recorded.load(Ordering::SeqCst)
@@ -219,6 +239,7 @@ impl Machine {
     fn publish(&self, applied: Applied) {
         let index = applied.index;
         self.recorded.fetch_add((applied.records.len() + applied.copied.len()) as u64, Ordering::SeqCst);
+        self.weight.fetch_add(applied.weight(), Ordering::SeqCst);
         self.subscribers.lock().retain(|_, subscriber| subscriber.send(applied.clone()).is_ok());
         self.applied.send_replace(index);
     }

@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 44] = [
+    pub const ALL: [(&str, Self); 45] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -58,6 +58,7 @@ impl Plant {
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
+        ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
         ("replaced-bound-attempt", Self::Program(Bug::ReplacedBoundAttempt)),
         ("overlapping-batches", Self::Program(Bug::OverlappingBatches)),
         ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),

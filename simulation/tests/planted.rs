@@ -243,6 +243,12 @@ fn a_forgotten_failure_of_a_matrix_item_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn steps_that_ignore_the_quota_are_found() {
+    check_found(Plant::Program(Bug::StepsBeyondQuota), Profile::Workflows, 1, &["quota"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_retry_that_repeats_a_successful_item_is_found() {
     check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }

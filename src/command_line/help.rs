@@ -23,6 +23,7 @@ escapement task delete nightly
 escapement task resume nightly
 escapement secret list
 escapement secret delete deploy-key
+escapement access list
 escapement user enable ada
 escapement user disabled
 escapement agent tokens

@@ -80,6 +80,8 @@ const KEYS: [(&str, &[&str]); 13] = [
             "output_bytes",
             "output_bytes_max",
             "artifact_bytes",
+            "artifact_directories",
+            "sandbox",
             "keep_output",
             "keep_artifacts",
             "keep_executions",

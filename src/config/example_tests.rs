@@ -36,6 +36,7 @@ const EXAMPLES: &[&str] = &[
     "tls.peer_certificate",
     "tls.peer_key",
     "limits.requests_per_second",
+    "execution.artifact_directories",
     "execution.container_images",
     "execution.container_mounts",
     "execution.container_engine",

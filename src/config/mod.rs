@@ -271,10 +271,43 @@ impl Config {
                 config.execution.route.apply_proxy_variables(&variables);
                 let key = variables.into_iter().find(|(name, _)| name == MASTER_KEY_VARIABLE);
                 config.master_key = key.map(|(_, key)| MasterKeySource::Text(key)).or(config.master_key);
+                config.execution.programs.files.private = config.private_paths(path);
                 return Ok(config);
             }
         }
         Err(errors.into_error())
+    }
+
+    /// The configuration file, and the keys and data that it names. Nodes may share a machine, so those of all count.
+    fn private_paths(&self, file: &Path) -> Vec<PathBuf> {
+        let mut paths = Vec::from_iter(file.is_file().then(|| file.to_owned()));
+        let tls_keys = self
+            .tls
+            .api
+            .iter()
+            .chain(self.tls.peers.as_ref().map(|peers| &peers.files))
+            .map(|files| &files.key);
+        for node in &self.nodes {
+            paths.push(node.data.clone());
+            paths.extend(
+                tls_keys
+                    .clone()
+                    .map(|key| PathBuf::from(key.to_string_lossy().replace("{id}", &node.id.0.to_string()))),
+            );
+        }
+        if let KeySource::KeyFile(path) | KeySource::KeySetFile(path) = &self.keys {
+            paths.push(path.clone());
+        }
+        if let Some(MasterKeySource::File(path)) = &self.master_key {
+            paths.push(path.clone());
+        }
+        if let Some(ArchiveLocation::Directory(path)) = &self.storage.archive {
+            paths.push(path.clone());
+        }
+        paths.extend(self.oidc.as_ref().and_then(|oidc| oidc.client_secret_file.clone()));
+        paths.extend(self.email.as_ref().and_then(|email| email.password_file.clone()));
+        paths.extend(self.shards.as_ref().map(|shards| shards.key_file.clone()));
+        paths
     }
 
     /// Returns the configuration of a development node with id 1. Its keys are in `data`, and actions may

@@ -8,7 +8,8 @@ use escapement_actors::worker::{default_lease, shortest_lease};
 use escapement_domain::codec::{OLDEST, VERSION};
 use escapement_domain::limits::{SLOTS_MAX, SPAN_MAX};
 use escapement_executor::{
-    Cidr, ContainerRules, EgressRule, EnvDeny, ProcessPolicy, ProcessRules, ProcessUsers, ProgramUser, Route,
+    Cidr, ContainerRules, EgressRule, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProcessUsers,
+    ProgramUser, Route, Sandbox,
 };
 use escapement_formats::duration::parse_with_months;
 use escapement_store::ArchiveLocation;
@@ -16,7 +17,7 @@ use escapement_telemetry::{LogFormat, check_filter};
 
 use super::document::{Document, Section, without_passwords};
 use super::error::ConfigFieldErrors;
-use super::value::Entry;
+use super::value::{Entry, Value};
 use super::{
     Config, ExecutionConfig, KeepEvents, KeySource, RaftConfig, ScrubConfig, StorageConfig, TelemetryConfig,
     collector, email, nodes, oidc, security, shards, tls,
@@ -334,7 +335,36 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
             1 << 10..=1 << 40,
         ),
         containers: containers(reader),
+        files: files(reader),
     }
+}
+
+fn files(reader: &mut Reader<'_>) -> FileRules {
+    let mut files = FileRules::default();
+    files.artifact_directories =
+        reader.list("artifact_directories", "a list of absolute paths", FileRules::parse_path);
+    let expected = "a table with the lists of absolute paths `read` and `write`, and the flag `network`, such as \
+                    { read = [\"/usr\", \"/etc\"], write = [\"/srv/jobs\"], network = false }; or `false`";
+    let sandbox = reader.given("sandbox", expected, |entry| {
+        let Value::Table(entries) = &entry.value else {
+            return (entry.flag() == Some(false)).then_some(None);
+        };
+        let paths = |value: &Value| {
+            value.texts()?.into_iter().map(|text| FileRules::parse_path(text).ok()).collect::<Option<_>>()
+        };
+        let mut sandbox = Sandbox::default();
+        for (name, value) in entries {
+            match (name.as_str(), value) {
+                ("read", _) => sandbox.read = paths(value)?,
+                ("write", _) => sandbox.write = paths(value)?,
+                ("network", Value::Boolean(flag)) => sandbox.network = *flag,
+                _ => return None,
+            }
+        }
+        Some(Some(sandbox))
+    });
+    files.sandbox = sandbox.flatten();
+    files
 }
 
 fn containers(reader: &mut Reader<'_>) -> ContainerRules {

@@ -44,7 +44,7 @@ impl Value {
         }
     }
 
-    fn texts(&self) -> Option<Vec<&str>> {
+    pub(super) fn texts(&self) -> Option<Vec<&str>> {
         let Self::List(items) = self else { return None };
         items
             .iter()

@@ -19,7 +19,7 @@ fn parse(text: &str) -> Node<'_> {
     json::parse(text.as_bytes()).expect("JSON")
 }
 
-fn check_task(text: &str) -> Result<ValidatedTask, Vec<ValidationError>> {
+pub(super) fn check_task(text: &str) -> Result<ValidatedTask, Vec<ValidationError>> {
     let context = ValidationContext {
         now: Timestamp(1_772_366_400_000),
         purpose: Purpose::Create,

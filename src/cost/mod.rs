@@ -1,5 +1,6 @@
 //! Worst-case inputs for code that runs on threads which tenants share, each with a budget.
 
+mod combinations;
 mod documents;
 mod schedules;
 mod services;

@@ -6,8 +6,8 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_actors::projection::{Projections, Pruned};
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, ProcessPolicy, executors};
+use escapement_domain::command::WorkerCapabilities;
+use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, executors};
 use escapement_node::assembly::NodeEnvironment;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::{Keys, Vault};
@@ -139,12 +139,7 @@ pub(super) fn build_environment(
 
 /// What a node with this configuration can run.
 pub(super) fn offers(execution: &ExecutionConfig) -> WorkerCapabilities {
-    let programs = match &execution.programs.policy {
-        ProcessPolicy::Any => Programs::Any,
-        ProcessPolicy::Listed(listed) => {
-            Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
-        }
-    };
+    let programs = execution.programs.offered_programs();
     let images = execution.programs.containers.images.iter().map(|image| image.as_str().into()).collect();
     WorkerCapabilities { images, http: execution.http, builtin: execution.builtin, programs }
 }
@@ -170,6 +165,7 @@ pub(super) fn find_warnings(config: &Config, node_config: &NodeConfig) -> Vec<St
         .iter()
         .cloned()
         .chain(as_root.map(Into::into))
+        .chain(config.execution.programs.files.warnings())
         .chain(config.exposed(node_config))
         .collect()
 }

@@ -70,7 +70,7 @@ fn a_decision_needs_the_role_and_the_reviewed_digest_and_is_final() {
 fn a_requester_stays_one_after_a_cancellation_and_a_retry_by_somebody_else() {
     let development = Development::start();
     let admin = development.api();
-    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| key(&admin, name, "operator", json!({})));
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| development.user(name, "operator"));
     admin.send("PUT", "/api/pools/staging", &[], Some(r#"{"capacity": 1}"#)).expect(201);
     let fields = json!({ "overlap": "allow", "resources": { "staging": 1 } });
     let task = admin.create_id(&with(gated(&json!({ "not_requester": true })), fields));
@@ -85,7 +85,7 @@ fn a_requester_stays_one_after_a_cancellation_and_a_retry_by_somebody_else() {
     for run in [&never_started, &running] {
         bob.post(&format!("/api/executions/{run}/retry"), &json!({})).expect(202);
         let approval = await_approval(&admin, run);
-        assert_eq!(approval["requesters"], json!(["key:ann", "key:bob"]));
+        assert_eq!(approval["requesters"], json!(["ann", "bob"]));
         decide(&ann, &approval, "approve", &json!({})).expect(403);
         decide(&bob, &approval, "approve", &json!({})).expect(403);
         decide(&eve, &approval, "approve", &json!({})).expect(200);

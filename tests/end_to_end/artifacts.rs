@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, Reply, items, text};
 use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_status, manual, run, worker_of};
+use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::wait::{eventually, until};
 
@@ -186,4 +187,23 @@ fn artifacts_expire_unless_a_legal_hold_covers_their_task() {
     assert!(gone.body.contains("execution.keep_artifacts"), "{}", gone.body);
     assert_eq!(items(&api.get(&format!("/api/executions/{free}/artifacts"))).len(), 1);
     assert_eq!(download(&api, &held, "path=file").body, "confidential content");
+}
+
+#[test]
+fn a_download_does_not_write_through_a_link_and_the_nodes_key_is_not_an_artifact() {
+    let development = Development::start();
+    let (api, scratch) = (development.api(), development.scratch_dir());
+    let action = keeping(&["dist"], "mkdir dist; echo > dist/file");
+    let id = run(&api, &api.create_id(&json!({ "name": "a", "trigger": manual(), "action": action })));
+    await_status(&api, &id, "succeeded");
+    ["to", "elsewhere"].into_iter().try_for_each(|name| fs::create_dir(scratch.join(name))).expect("created");
+    std::os::unix::fs::symlink("../elsewhere", scratch.join("to/dist")).expect("linked");
+    let to = scratch.join("to").display().to_string();
+    let refused = run_cli(&api, &["artifact", "download", &id, "--force", "--to", &to], None).expect(1);
+    assert!(refused.err.contains("symbolic link") && !scratch.join("elsewhere/file").exists(), "{refused:?}");
+
+    let action = json!({ "type": "process", "program": "/usr/bin/true", "directory": development.data(), "artifacts": ["jwt.key"] });
+    let id = run(&api, &api.create_id(&json!({ "name": "b", "trigger": manual(), "action": action })));
+    await_status(&api, &id, "failed");
+    assert_eq!(download(&api, &id, "path=jwt.key").status, 404);
 }

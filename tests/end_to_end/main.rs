@@ -46,6 +46,7 @@ mod fires;
 mod first_day;
 mod following;
 mod forecast;
+mod grants;
 #[allow(dead_code, reason = "the harness is shared with the fault tests")]
 mod harness;
 mod health;
@@ -67,6 +68,7 @@ mod membership;
 mod misfires;
 mod monitors;
 mod narrowing;
+mod neighbours;
 mod notification_channels;
 mod notifications;
 mod offline;
@@ -90,6 +92,7 @@ mod routine_operations;
 mod runbooks;
 #[cfg(feature = "s3")]
 mod s3_archive;
+mod sandbox;
 mod schedules;
 mod secret_scopes;
 mod secrets;

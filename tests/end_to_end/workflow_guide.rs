@@ -13,7 +13,6 @@ use crate::harness::metrics::await_metric;
 use crate::harness::program::{repository, run_cli};
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until};
-use crate::owner_rights::key;
 
 /// A node, the programs of a workflow, and the target of its calls.
 struct Guide {
@@ -92,7 +91,7 @@ fn the_release_pipeline_deploys_what_it_built_and_rolls_back_a_failure() {
     let test = "test -s $ESCAPEMENT_ARTIFACTS/build/dist/app";
     let programs = [("build", build), ("test", test), ("roll-back", ""), ("reset", "")];
     let guide = Guide::apply("A release pipeline", &programs);
-    let approver = key(&guide.api, "approver", "operator", json!({}));
+    let approver = guide.development.user("approver", "operator");
     await_status(&guide.api, &guide.release("4f2a91c", &approver), "succeeded");
     assert_eq!(guide.bodies("/call"), [json!({ "image": "shop:4f2a91c" })]);
     let mut calls = guide.calls();

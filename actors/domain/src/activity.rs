@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
-use crate::identifier::NodeId;
+use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::timestamp::Timestamp;
 
 /// An action or attempt, aggregated over one or more repetitions.
@@ -118,6 +118,15 @@ pub enum ActivityKind {
         /// The format that added it.
         since: Since<16>,
     },
+    /// The output or the artifacts of an execution were read.
+    ExecutionRead {
+        /// Whether it was an artifact rather than the output.
+        is_artifact: bool,
+        /// The task and the execution; `None` if there are several.
+        of: Option<(TaskId, ExecutionId)>,
+        /// The format that added it.
+        since: Since<23>,
+    },
 }
 
 /// The sign-in method.
@@ -148,6 +157,8 @@ impl ActivityKind {
             Self::TokenKeysChanged { .. } => "TokenKeysChanged",
             Self::MasterKeyRotated { .. } => "MasterKeyRotated",
             Self::DataRepaired { .. } => "DataRepaired",
+            Self::ExecutionRead { is_artifact: false, .. } => "OutputRead",
+            Self::ExecutionRead { .. } => "ArtifactRead",
         }
     }
 }

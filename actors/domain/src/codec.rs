@@ -31,7 +31,7 @@ use crate::limits;
 pub use crate::released::in_codec::*;
 
 /// The newest version that this program reads and writes.
-pub const VERSION: u8 = 22;
+pub const VERSION: u8 = 23;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 

@@ -40,6 +40,7 @@ pub mod configuration;
 pub mod deadline;
 pub mod event;
 pub mod execution;
+pub mod grant;
 pub mod hook;
 pub mod identifier;
 pub mod incident;

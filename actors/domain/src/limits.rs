@@ -178,7 +178,20 @@ pub const SUCCESSORS_PER_TASK_MAX: usize = 64;
 pub const CHAIN_TASKS_MAX: usize = 256;
 /// Length of the longest dependency path.
 pub const CHAIN_DEPTH_MAX: usize = 64;
-/// Steps of chains that one command begins or skips; the leader continues with the rest.
+/// Units of one kind of work in one log entry: about one for each byte copied. The leader continues with the rest.
+pub const WORK_PER_ENTRY_MAX: usize = 1024 * 1024;
+/// Bytes of the definition of a task with parameters, up to which its starts are bounded only by their number.
+pub const UNMETERED_DEFINITION_BYTES_MAX: usize = 4 * 1024;
+/// Bytes of a value that an open execution holds, up to which it is neither counted nor shared.
+pub const SMALL_VALUE_BYTES_MAX: usize = 4 * 1024;
+/// Bytes of larger parameter values in one tenant's open executions. Beyond them, the tenant is at its quota.
+pub const OPEN_VALUES_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Bytes of one tenant's open steps, beyond which further steps wait. Each counts with its definition, and with
+/// [`SMALL_VALUE_BYTES_MAX`] for everything else.
+pub const OPEN_STEPS_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// Names in a workflow's `hosts`, times the steps that use them: each step has its own copy.
+pub const INHERITED_HOST_NAMES_MAX: usize = 100_000;
+/// Steps that one command begins or skips before format 23; the leader continues with the rest.
 pub const STEPS_PER_COMMAND_MAX: usize = 512;
 /// Steps of one workflow.
 pub const WORKFLOW_STEPS_MAX: usize = CHAIN_TASKS_MAX;

@@ -93,6 +93,8 @@ pub enum Bug {
     FreedKey,
     /// The source of a move keeps firing after the handover.
     SourceKeepsFiring,
+    /// Steps of workflows start although their tenant is at its quota of open executions.
+    StepsBeyondQuota,
 }
 
 #[cfg(feature = "planted")]

@@ -465,6 +465,14 @@ pub enum Rejection {
     /// A step of a move, or a command of a tenant that is not active here.
     #[error("{0}")]
     Shard(crate::shard::ShardRejection, Since<22>),
+    /// The tenant has no grant of this name.
+    #[error("there is no grant `{name}`")]
+    NoSuchGrant {
+        /// The name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

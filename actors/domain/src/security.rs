@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::activity::Activity;
 use crate::codec::Since;
+use crate::grant::Grant;
 use crate::identifier::TenantId;
 use crate::record::Hash;
 use crate::task::rules::Rules;
@@ -107,6 +108,22 @@ pub enum SecurityRequest {
         items: Vec<Reencryption>,
         /// The format version that added this variant.
         since: Since<16>,
+    },
+    /// Creates or replaces a grant.
+    PutGrant {
+        /// Its name.
+        name: Arc<str>,
+        /// The grant.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// Revokes a grant.
+    RevokeGrant {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<23>,
     },
 }
 
@@ -230,6 +247,24 @@ pub enum SecurityEvent {
         /// The format version that added this variant.
         since: Since<16>,
     },
+    /// A grant was created or replaced.
+    AccessGranted {
+        /// Its name.
+        name: Arc<str>,
+        /// The grant.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// A grant was revoked.
+    AccessRevoked {
+        /// Its name.
+        name: Arc<str>,
+        /// What it granted.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 /// Who may use a secret. The default is no scope: everybody except API keys that are limited to labels.
@@ -277,6 +312,9 @@ pub struct ApiKey {
     /// Its restrictions.
     #[serde(with = "Since::<13>")]
     pub limits: KeyLimits,
+    /// Those of its roles that its creator did not have by name. They do not count for approvals.
+    #[serde(with = "Since::<23>")]
+    pub unvouched_roles: Vec<Arc<str>>,
 }
 
 /// The restrictions of an API key; none by default. A key with queues, labels or host labels can access only those.
@@ -345,6 +383,8 @@ impl SecurityEvent {
             Self::TokenRevoked { .. } => "TokenRevoked",
             Self::UserDisabled { .. } => "UserDisabled",
             Self::UserEnabled { .. } => "UserEnabled",
+            Self::AccessGranted { .. } => "AccessGranted",
+            Self::AccessRevoked { .. } => "AccessRevoked",
             Self::Noted { activity, .. } => activity.kind.name(),
         }
     }

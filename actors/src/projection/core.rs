@@ -47,9 +47,9 @@ pub(super) struct Core {
 pub(super) struct Load {
     /// The log index of the last entry processed, even beyond a gap.
     pub(super) seen: u64,
-    /// Number of published records received.
+    /// The weight of the published records received.
     pub(super) received: u64,
-    /// Records that are folded and not written.
+    /// The weight of the records that are folded and not written.
     pub(super) unflushed: usize,
 }
 

@@ -414,7 +414,7 @@ impl ExecutionRow {
 
     /// Only rows with a binding record their requester, so that all others stay readable by older releases.
     fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
-        self.binding = binding.cloned();
+        self.binding = binding.map(|binding| binding.abbreviated(header.sequence));
         let is_recorded =
             binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
         self.requested_by = is_recorded.then(|| header.actor.clone());

@@ -115,7 +115,7 @@ impl Projections {
         self.0.machine.applied().saturating_sub(self.folded())
     }
 
-    /// How many records are folded and not written yet.
+    /// How many records are folded and not written yet. A large record counts as several.
     #[must_use]
     pub fn backlog(&self) -> usize {
         self.0.load.borrow().unflushed
@@ -125,7 +125,7 @@ impl Projections {
     pub fn ready(&self) -> BoxFuture<'static, ()> {
         let core = self.0.clone();
         let applied = core.machine.applied();
-        let recorded = core.machine.recorded();
+        let recorded = core.machine.weight();
         Box::pin(async move {
             let has_capacity = core.until(&core.load, |load| load.has_capacity(applied, recorded));
             // After a failure the node stops, and blocking here would only delay that.

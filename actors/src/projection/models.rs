@@ -181,7 +181,7 @@ impl Models {
         let checkpoint = Checkpoint { sequence, log_index, deferred_since };
         self.folded.insert(tenant, checkpoint);
         self.dirty.insert(tenant);
-        self.unflushed += 1;
+        self.unflushed += crate::machine::weight_of(record);
         Ok(())
     }
 

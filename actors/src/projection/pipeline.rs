@@ -77,7 +77,7 @@ pub(super) struct Runner {
     wanted: watch::Receiver<u64>,
     catch_up: CatchUp,
     seen: u64,
-    /// Number of published records received.
+    /// The weight of the published records received.
     received: u64,
     /// The last entry of which records were recovered from the event log.
     recovered: u64,
@@ -108,7 +108,7 @@ impl Runner {
         let ((seen, received, heads), entries) = core.machine.subscribe(|replica, index| {
             core.log.learn_arrivals(replica);
             let heads = (0..).map(TenantId).zip(replica.tenants().iter().map(|tenant| tenant.head));
-            (index, core.machine.recorded(), heads.collect::<Vec<_>>())
+            (index, core.machine.weight(), heads.collect::<Vec<_>>())
         });
         let mut catch_up = CatchUp::default();
         catch_up.expect(seen, heads);
@@ -209,7 +209,7 @@ impl Runner {
             self.catch_up.expect(index, heads);
         }
         self.seen = applied.index;
-        self.received += (applied.records.len() + applied.copied.len()) as u64;
+        self.received += applied.weight();
         self.catch_up.check(self.seen, &core.log)?;
         if applied.restored && !self.catch_up.is_complete() {
             let index = self.seen;

@@ -47,6 +47,8 @@ const SLEEP_MAX: Span = Span::seconds(1);
 const PLAN_RETRY_DELAY: Span = Span::minutes(1);
 /// Retry delay for a task whose fire was committed but changed nothing.
 const STUCK_RETRY_DELAY: Span = Span::seconds(1);
+/// Retry delay for a metered task, whose fire the budget of the entry may have left out.
+const METERED_RETRY_DELAY: Span = Span(20);
 /// Poll interval of the rate limiter during catch-up.
 const CATCH_UP_POLL: Span = Span(10);
 /// Poll interval while work is due but the disk is full.
@@ -349,10 +351,11 @@ impl WheelActor {
         let timers = &mut running_wheel.timers;
         self.dependencies.machine.read(|replica| {
             for (slot, instant) in tasks {
-                let unchanged = replica.tasks().get(*slot).is_some_and(|task| still_due(task, *instant));
-                let earliest =
-                    if response.is_ok() && unchanged { now.plus(STUCK_RETRY_DELAY) } else { Timestamp::MIN };
-                timers.release(*slot, replica, earliest);
+                let unchanged =
+                    replica.tasks().get(*slot).filter(|task| response.is_ok() && still_due(task, *instant));
+                let delay = unchanged
+                    .map(|task| if task.is_metered() { METERED_RETRY_DELAY } else { STUCK_RETRY_DELAY });
+                timers.release(*slot, replica, delay.map_or(Timestamp::MIN, |delay| now.plus(delay)));
             }
         });
         let Ok(CommandResponse { outcome: Ok(Accepted::Settled { fired, .. }), .. }) = response else {

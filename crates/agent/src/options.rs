@@ -10,7 +10,9 @@ use escapement_actors::projection::OUTPUT_BYTES_MAX;
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
 use escapement_domain::limits::SLOTS_MAX;
-use escapement_executor::{Cidr, ContainerRules, EnvDeny, ProcessPolicy, ProcessRules, ProgramUser, Route};
+use escapement_executor::{
+    Cidr, ContainerRules, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProgramUser, Route, Sandbox,
+};
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -106,6 +108,8 @@ struct Execution {
     output_bytes: Option<u64>,
     output_bytes_max: Option<u64>,
     artifact_bytes: Option<u64>,
+    artifact_directories: Vec<String>,
+    sandbox: Option<Sandbox>,
 }
 
 /// Where the join token is. It is read only if the agent has no key, so its file can be deleted after the first start.
@@ -168,13 +172,17 @@ impl RunOptions {
             self.user.iter().chain(&file.execution.process_users),
             |text| ProgramUser::any(text).ok_or_else(|| format!("`{text}` is not a user name or UID:GID")),
         )?;
-        let settings = self.settings(&file.execution, variables)?;
-        let join_file = self.join_file.or(file.join_file).map(JoinSource::File);
+        let mut settings = self.settings(&file.execution, variables)?;
+        let data = self.data.or(file.data).ok_or_else(|| missing("--data", "data"))?;
+        let join_file = self.join_file.or(file.join_file);
+        // A supervisor has another working directory.
+        let private = [Some(&data), self.config.as_ref(), join_file.as_ref()].into_iter().flatten();
+        settings.programs.files.private = private.filter_map(|path| std::path::absolute(path).ok()).collect();
         Ok(AgentConfig {
             addresses: addresses.collect::<Result<_, _>>()?,
             ca_file: ca_file.or_else(|| variable("ESCAPEMENT_CA_FILE").map(PathBuf::from)),
-            data: self.data.or(file.data).ok_or_else(|| missing("--data", "data"))?,
-            join: self.join.map(JoinSource::Text).or(join_file),
+            data,
+            join: self.join.map(JoinSource::Text).or(join_file.map(JoinSource::File)),
             name: self.name.or(file.name),
             users,
             settings,
@@ -239,6 +247,7 @@ impl RunOptions {
                 ARTIFACT_BYTES_MAX,
             )?,
             containers: self.containers(file)?,
+            files: files(file)?,
             ..defaults
         })
     }
@@ -266,6 +275,20 @@ impl RunOptions {
             )?,
         })
     }
+}
+
+fn files(file: &Execution) -> Result<FileRules, Failure> {
+    let in_sandbox: Vec<String> =
+        file.sandbox.iter().flat_map(Sandbox::paths).map(|path| path.display().to_string()).collect();
+    parse_each("execution.sandbox", in_sandbox.iter(), FileRules::parse_path)?;
+    let mut files = FileRules::default();
+    files.sandbox.clone_from(&file.sandbox);
+    files.artifact_directories = parse_each(
+        "execution.artifact_directories",
+        file.artifact_directories.iter(),
+        FileRules::parse_path,
+    )?;
+    Ok(files)
 }
 
 fn missing(option: &str, key: &str) -> Failure {
@@ -304,7 +327,10 @@ mod tests {
         let config = resolve(MINIMAL, RunOptions::default()).unwrap();
         assert_eq!(config.addresses.len(), 2);
         assert!(config.data.is_absolute() && !config.settings.http && config.settings.egress.is_empty());
-        assert_eq!(config.settings.programs, ProcessRules::default());
+        assert_eq!(
+            ProcessRules { files: FileRules::default(), ..config.settings.programs.clone() },
+            ProcessRules::default()
+        );
     }
 
     #[test]

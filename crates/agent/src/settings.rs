@@ -2,8 +2,8 @@
 
 use escapement_domain::agent::AgentReport;
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_executor::{ProcessPolicy, ProcessRules, Route};
+use escapement_domain::command::WorkerCapabilities;
+use escapement_executor::{ProcessRules, Route};
 use serde::{Deserialize, Serialize};
 
 /// The rules of a host. A supervisor keeps those that it was started with. A proxy's URL may contain a password.
@@ -21,12 +21,7 @@ pub struct HostSettings {
 impl HostSettings {
     /// What a host with these rules reports.
     pub fn report(&self) -> AgentReport {
-        let programs = match &self.programs.policy {
-            ProcessPolicy::Any => Programs::Any,
-            ProcessPolicy::Listed(listed) => {
-                Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
-            }
-        };
+        let programs = self.programs.offered_programs();
         let images = self.programs.containers.images.iter().map(|image| image.as_str().into()).collect();
         let offers = WorkerCapabilities { http: self.http, builtin: false, programs, images };
         let host_name = host_name().unwrap_or_default();

@@ -31,6 +31,8 @@ pub enum Requirement {
     Nothing,
     /// This permission, or its counterpart for the caller's own tasks.
     Permission(Permission),
+    /// The same, or a grant of it on some tasks.
+    OnTasks(Permission),
     /// One of the two.
     Either(Permission, Permission),
 }
@@ -54,11 +56,18 @@ pub enum Scope {
     Queue(&'static str),
     /// The execution in the parameter `id`, by its queue.
     Work,
+    /// A run, which may include several tasks. It is closed to such keys, and open to grants.
+    Run,
 }
 
 /// An operation that requires a permission.
 pub const fn token(permission: Permission, scope: Scope) -> Access {
-    Access::Token(Requirement::Permission(permission), scope)
+    match scope {
+        Scope::Tasks | Scope::Task | Scope::Execution | Scope::Run => {
+            Access::Token(Requirement::OnTasks(permission), scope)
+        }
+        _ => Access::Token(Requirement::Permission(permission), scope),
+    }
 }
 
 /// An operation that requires one of two permissions, and is closed to keys that are limited to labels or
@@ -70,6 +79,11 @@ pub(crate) const fn token_with_either(first: Permission, second: Permission) -> 
 /// A page that requires a permission.
 pub const fn session(permission: Permission) -> Access {
     Access::Session(Requirement::Permission(permission))
+}
+
+/// A page about tasks, for which a grant is enough.
+pub const fn session_on_tasks(permission: Permission) -> Access {
+    Access::Session(Requirement::OnTasks(permission))
 }
 
 impl Access {
@@ -87,6 +101,7 @@ impl Requirement {
             Self::Permission(Permission::ChangeTasks) => principal.may_change(&principal.subject),
             Self::Permission(Permission::OperateTasks) => principal.may_operate(&principal.subject),
             Self::Permission(permission) => principal.may(permission),
+            Self::OnTasks(permission) => principal.may_on_some_tasks(permission),
             Self::Either(first, second) => principal.may(second).or_else(|_| principal.may(first)),
         }
     }

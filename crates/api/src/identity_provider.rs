@@ -205,7 +205,7 @@ impl IdentityProvider {
         code: &str,
         redirect_uri: &str,
         roles: &CustomRoles,
-    ) -> Result<OidcUser, SignInError> {
+    ) -> Result<(OidcUser, Vec<String>), SignInError> {
         let metadata = self.metadata(service, METADATA_TTL).await?;
         let request = self.token_request(&metadata, attempt, code, redirect_uri);
         let Tokens { id_token, access_token } = self.fetch_json("token endpoint", request).await?;
@@ -218,18 +218,25 @@ impl IdentityProvider {
             }
             found => found?,
         };
-        match (self.open_id.user_of(&claims, roles), metadata.userinfo, access_token) {
+        let member = self.open_id.member_of(&claims, roles);
+        let is_complete = member.as_ref().is_ok_and(|(user, _)| !user.roles.is_empty());
+        match (member, metadata.userinfo, access_token) {
             // A provider may leave the claims of all other scopes out of the ID token (OpenID Connect Core
             // 1.0, 5.4).
-            (Err(_), Some(endpoint), Some(access_token)) => {
+            (_, Some(endpoint), Some(access_token)) if !is_complete => {
                 let request = self.client.get(safe_url(&endpoint)?).bearer_auth(access_token);
                 let claims = claims.with_userinfo(self.fetch_json("userinfo endpoint", request).await?);
                 let other_user =
                     || SignInError::Provider("its userinfo has another `sub` than its ID token".into());
-                Ok(self.open_id.user_of(&claims.ok_or_else(other_user)?, roles)?)
+                Ok(self.open_id.member_of(&claims.ok_or_else(other_user)?, roles)?)
             }
             (found, ..) => Ok(found?),
         }
+    }
+
+    /// The error for a user who has neither a role nor a grant.
+    pub fn no_role(&self) -> SignInError {
+        self.open_id.no_role().into()
     }
 
     /// Builds the request for the tokens. It identifies the client in exactly one place (RFC 6749, 2.3).

@@ -322,7 +322,7 @@ impl From<ServiceError> for Problem {
     fn from(error: ServiceError) -> Self {
         let internal = || Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new());
         match error {
-            ServiceError::Denied(denied) => Self::forbidden(denied.to_string()),
+            ServiceError::Denied(_) | ServiceError::Forbidden { .. } => Self::forbidden(error.to_string()),
             ServiceError::NoSuchTask
             | ServiceError::NoSuchExecution
             | ServiceError::NoSuchRun
@@ -413,10 +413,10 @@ impl From<Rejection> for Problem {
             | Rejection::NoSuchPool { .. }
             | Rejection::NoSuchSecret { .. }
             | Rejection::NoSuchApiKey { .. }
+            | Rejection::NoSuchGrant { .. }
             | Rejection::NoSuchNotification { .. }
             | Rejection::NoSuchLegalHold { .. }
             | Rejection::Hook(HookRejection::NoSuchHook, _)
-            | Rejection::Agent(AgentRejection::NoSuchAgent | AgentRejection::NoSuchToken, _)
             | Rejection::NoSuchAlert { .. }
             | Rejection::NoSuchProblem { .. }
             | Rejection::NoSuchIncident { .. }
@@ -467,11 +467,7 @@ impl From<Rejection> for Problem {
             Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
             Rejection::Timer(rejection, _) => rejection.into(),
             Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
-            Rejection::Agent(AgentRejection::NameTaken, _) => conflict("agent_exists", "Agent exists"),
-            Rejection::Agent(AgentRejection::NameReserved, _) => unprocessable("invalid", "Invalid content"),
-            Rejection::Agent(AgentRejection::OccurrenceLent, _) => {
-                conflict("occurrence_lent", "Occurrence lent")
-            }
+            Rejection::Agent(rejection, _) => Self::of_agent(rejection, &detail),
             Rejection::Shard(ShardRejection::NotHere, _) => Self::tenant_moving(),
             Rejection::Shard(..) => conflict("move_conflict", "Move conflict"),
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
@@ -492,6 +488,22 @@ impl From<Rejection> for Problem {
             Rejection::Unreadable { .. } => {
                 tracing::error!(%detail, "the cluster cannot decode a command from this node");
                 Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
+            }
+        }
+    }
+}
+
+impl Problem {
+    fn of_agent(rejection: &AgentRejection, detail: &str) -> Self {
+        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
+        match rejection {
+            AgentRejection::NoSuchAgent | AgentRejection::NoSuchToken => Self::not_found(detail),
+            AgentRejection::NameTaken => conflict("agent_exists", "Agent exists"),
+            AgentRejection::OccurrenceLent => conflict("occurrence_lent", "Occurrence lent"),
+            AgentRejection::NameReserved
+            | AgentRejection::NameNotInToken(_)
+            | AgentRejection::NameNeedsToken(_) => {
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid", "Invalid content", detail)
             }
         }
     }

@@ -14,11 +14,11 @@ use escapement_security::Permission::{
 use escapement_service::shards::IMPORT_BODY_BYTES_MAX;
 
 use super::access::Scope::{
-    Closed, Execution, Queue, Queues, Task, Tasks, UnlimitedKeysOnly, Work as QueueWork,
+    Closed, Execution, Queue, Queues, Run, Task, Tasks, UnlimitedKeysOnly, Work as QueueWork,
 };
 use super::access::{Access, Requirement, token, token_with_either};
 use super::router::{Address, BODY_BYTES_MAX, Entry, attach};
-use crate::handlers::access::{api_keys, revoked_tokens, tenant_files, tenant_moves, tenants, users};
+use crate::handlers::access::{api_keys, grants, revoked_tokens, tenant_files, tenant_moves, tenants, users};
 use crate::handlers::agents::{inventory, join_tokens};
 use crate::handlers::audit::{self, event_feed, legal_holds};
 use crate::handlers::cluster::{self, backup, system};
@@ -120,6 +120,9 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(api_keys::list, token(ManageTokens, Closed)),
     operation!(api_keys::create, token(ManageTokens, UnlimitedKeysOnly)),
     operation!(api_keys::revoke, token(ManageTokens, Closed)),
+    operation!(grants::list, token(ManageTokens, Closed)),
+    operation!(grants::put, token(ManageTokens, UnlimitedKeysOnly)),
+    operation!(grants::revoke, token(ManageTokens, Closed)),
     operation!(revoked_tokens::list, token(ManageTokens, Closed)),
     operation!(revoked_tokens::revoke, token(ManageTokens, Closed)),
     operation!(users::list, token(ManageTokens, Closed)),
@@ -224,10 +227,10 @@ pub static OPERATIONS: &[Entry] = &[
     // The step names the role that decides it, so the service checks that.
     operation!(approvals::approve, token(Read, Execution)),
     operation!(approvals::reject, token(Read, Execution)),
-    operation!(runs::get, token(Read, Closed)),
-    operation!(runs::items, token(Read, Closed)),
-    operation!(runs::cancel, token(OperateTasks, Closed)),
-    operation!(runs::retry, token(OperateTasks, Closed)),
+    operation!(runs::get, token(Read, Run)),
+    operation!(runs::items, token(Read, Run)),
+    operation!(runs::cancel, token(OperateTasks, Run)),
+    operation!(runs::retry, token(OperateTasks, Run)),
     operation!(dead_letters::list, token(Read, Tasks)),
     operation!(dead_letters::retry, token(OperateTasks, Tasks)),
     operation!(statistics::statistics, token(Read, Closed)),

@@ -10,12 +10,18 @@ use super::event::offered;
 
 pub(crate) fn agent_data(event: &AgentEvent) -> Value {
     match event {
-        AgentEvent::TokenCreated { id, token } => json!({
-            "join_token": id,
-            "labels": token.labels,
-            "expires_at": token.expires_at.to_string(),
-            "uses": token.uses,
-        }),
+        AgentEvent::TokenCreated { id, token } => {
+            let mut data = json!({
+                "join_token": id,
+                "labels": token.labels,
+                "expires_at": token.expires_at.to_string(),
+                "uses": token.uses,
+            });
+            if !token.names.is_empty() {
+                data["names"] = json!(token.names);
+            }
+            data
+        }
         AgentEvent::TokenRevoked { id } => json!({ "join_token": id }),
         AgentEvent::Joined { name, token, labels, report, .. } => {
             with_report(json!({ "agent": name, "join_token": token, "labels": labels }), report)

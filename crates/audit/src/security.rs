@@ -42,6 +42,10 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
         SecurityEvent::UserDisabled { subject, .. } | SecurityEvent::UserEnabled { subject, .. } => {
             json!({ "subject": subject })
         }
+        SecurityEvent::AccessGranted { name, grant, .. }
+        | SecurityEvent::AccessRevoked { name, grant, .. } => {
+            json!({ "grant": name, "subject": grant.subject, "role": grant.role, "labels": grant.labels })
+        }
         SecurityEvent::Noted { activity, .. } => activity_data(activity),
         SecurityEvent::TokenRevoked { id, expires_at, .. } => {
             json!({ "jti": id, "expires_at": instant(*expires_at) })
@@ -78,6 +82,11 @@ fn activity_data(activity: &Activity) -> Value {
         ActivityKind::TokensRefused => json!({}),
         ActivityKind::RequestsRefused { call, status } => json!({ "call": call, "status": status }),
         ActivityKind::AuditRead { what } => json!({ "what": what }),
+        ActivityKind::ExecutionRead { of, .. } => {
+            let (task, execution) =
+                of.map(|(task, execution)| (task.to_string(), execution.to_string())).unzip();
+            json!({ "task_id": task, "execution_id": execution })
+        }
     };
     data["address"] = json!(Some(&*activity.address).filter(|address| !address.is_empty()));
     data["count"] = json!(activity.count);

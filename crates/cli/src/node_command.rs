@@ -6,7 +6,7 @@ use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 
-use crate::access::{tenant, user};
+use crate::access::{grant, tenant, user};
 use crate::audit::legal_hold;
 use crate::executions::{execution, logs, overview};
 use crate::limits::{breaker, concurrency, quota};
@@ -40,6 +40,9 @@ pub enum NodeCommand {
     /// Manage secrets, such as passwords and tokens that tasks use
     #[command(subcommand)]
     Secret(secret::SecretCommand),
+    /// Grant roles on the tasks with certain labels
+    #[command(subcommand)]
+    Access(grant::AccessCommand),
     /// Disable and enable users and service accounts
     #[command(subcommand)]
     User(user::UserCommand),
@@ -129,6 +132,7 @@ impl NodeCommand {
             Self::Task(command) => command.run(client, screen).await,
             Self::Calendar(command) => command.run(client, screen).await,
             Self::Secret(command) => command.run(client, screen).await,
+            Self::Access(command) => command.run(client, screen).await,
             Self::User(command) => command.run(client, screen).await,
             Self::Timer(command) => command.run(client, screen).await,
             Self::LegalHold(command) => command.run(client, screen).await,

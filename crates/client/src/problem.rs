@@ -73,7 +73,9 @@ impl Problem {
                  and `escapement token mint` makes one with the cluster's key"
             }
             403 if self.detail.contains("(not_requester)") => "ask another person to approve it",
-            403 => "use a token with that role: `escapement token mint --role …`",
+            403 if self.detail.contains("role") => {
+                "use a token with that role (`escapement token mint --role …`), or ask for it on some tasks (`escapement access grant`)"
+            }
             404 if self.code == "no_such_timer" => "see what is pending with `escapement timer list TASK`",
             409 if self.code == "timer_fired" => "check it with `escapement execution show ID`",
             404 => return self.not_found_advice(),
@@ -104,6 +106,7 @@ impl Problem {
             "calendars" => "see what exists with `escapement calendar list`",
             "cluster" => "see what exists with `escapement cluster status`",
             "executions" | "runs" => "see what exists with `escapement execution list`",
+            "grants" => "see what exists with `escapement access list`",
             "legal-holds" => "see what exists with `escapement legal-hold list`",
             "limits" => "see what exists with `escapement limit list`",
             "notifications" => "see what exists with `escapement notification list`",

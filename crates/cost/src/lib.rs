@@ -12,6 +12,7 @@
 #![cfg(target_os = "linux")]
 
 use std::io::{Read as _, Seek as _, Write as _};
+use std::path::Path;
 use std::process::Command;
 
 use rand::rngs::Xoshiro256PlusPlus;
@@ -72,6 +73,55 @@ impl Generator {
 /// Asserts that `work` stays within the budget. Generating the input is not counted. Call it once per test.
 #[track_caller]
 pub fn check(budget: Budget, input: impl FnOnce(&mut Generator) -> String, work: impl FnOnce(&str)) {
+    measure(budget, input, work, count_all);
+}
+
+/// As [`check`], but the instructions of the budget are for each [`step`] of `work`.
+#[track_caller]
+pub fn check_steps(budget: Budget, input: impl FnOnce(&mut Generator) -> String, work: impl FnOnce(&str)) {
+    measure(budget, input, work, count_costliest_step);
+}
+
+/// Marks a part of the work that [`check_steps`] counts by itself.
+pub fn step<T>(work: impl FnOnce() -> T) -> T {
+    let (mut work, mut outcome) = (Some(work), None);
+    counted_step(&mut || outcome = work.take().map(|work| work()));
+    outcome.expect("it ran")
+}
+
+/// Callgrind finds it by its name.
+#[inline(never)]
+fn counted_step(work: &mut dyn FnMut()) {
+    work();
+    // A tail call would leave no function to return from.
+    std::hint::black_box(());
+}
+
+fn count_all(program: &Path, test: &str, input: &str) -> u64 {
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null", "--vgdb=no"]);
+    number_after(&run_child(valgrind.arg(program).env(CHILD, "120"), test, input), "refs:")
+}
+
+fn count_costliest_step(program: &Path, test: &str, input: &str) -> u64 {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args(["--tool=callgrind", "--vgdb=no", "--zero-before=escapement_cost::counted_step"]);
+    valgrind.arg("--dump-after=escapement_cost::counted_step");
+    valgrind.arg(format!("--callgrind-out-file={}/step", directory.path().display()));
+    run_child(valgrind.arg(program).env(CHILD, "900"), test, input);
+    let dumps = (1..)
+        .map_while(|number| std::fs::read_to_string(directory.path().join(format!("step.{number}"))).ok());
+    dumps.map(|dump| number_after(&dump, "totals:")).max().expect("callgrind saw a step")
+}
+
+#[track_caller]
+fn measure(
+    budget: Budget,
+    input: impl FnOnce(&mut Generator) -> String,
+    work: impl FnOnce(&str),
+    count_instructions: fn(&Path, &str, &str) -> u64,
+) {
     if let Ok(seconds) = std::env::var(CHILD) {
         return run_as_child(seconds.parse().expect("a number"), work);
     }
@@ -88,10 +138,7 @@ pub fn check(budget: Budget, input: impl FnOnce(&mut Generator) -> String, work:
         assert!(std::env::var_os("CI").is_none(), "valgrind is required in CI");
         return println!("instructions are not counted: valgrind is not installed");
     }
-    let mut valgrind = Command::new("valgrind");
-    valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null", "--vgdb=no"]);
-    let report = run_child(valgrind.arg(&program).env(CHILD, "120"), &test, &input);
-    let millions = number_after(&report, "refs:") / 1_000_000;
+    let millions = count_instructions(&program, &test, &input) / 1_000_000;
     println!("{test}: {millions} million instructions");
     assert!(millions <= allowed, "{millions} million instructions exceed {budget:?}");
 }

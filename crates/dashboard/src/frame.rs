@@ -16,7 +16,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Call;
 use escapement_security::Permission;
-use escapement_service::{Caller, ServiceError};
+use escapement_service::{Caller, ServiceError, TaskView};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
@@ -94,12 +94,12 @@ impl Visitor {
     }
 
     pub(crate) fn may_create(&self) -> bool {
-        self.caller.may(Permission::CreateTasks).is_ok()
+        self.caller.may_on_some_tasks(Permission::CreateTasks).is_ok()
     }
 
-    /// Whether the user may run, pause and cancel this owner's tasks.
-    pub(crate) fn may_operate(&self, owner: &str) -> bool {
-        self.caller.may_operate(owner).is_ok()
+    /// Whether the user may run, pause and cancel a task.
+    pub(crate) fn may_operate(&self, task: &TaskView) -> bool {
+        self.caller.may_operate_task(task).is_ok()
     }
 }
 

@@ -77,11 +77,9 @@ impl IncidentLine {
         let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
         let may_operate = match incident.task {
             _ if caller.may(Permission::OperateTasks).is_ok() => true,
-            Some(id) => service
-                .task_service()
-                .task(&caller, id)
-                .await
-                .is_ok_and(|task| visitor.may_operate(&task.owner)),
+            Some(id) => {
+                service.task_service().task(&caller, id).await.is_ok_and(|task| visitor.may_operate(&task))
+            }
             None => false,
         };
         let acknowledged = incident.acknowledged.as_ref();

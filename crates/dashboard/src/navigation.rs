@@ -41,10 +41,14 @@ const GROUPS: [(&str, &[Destination]); 5] = [
             ("Calendars", "/settings/calendars", &[Read]),
             ("Secrets", "/settings/secrets", &[ManageSecrets]),
             ("API keys", "/settings/api-keys", &[ManageTokens]),
+            ("Grants", "/settings/grants", &[ManageTokens]),
             ("Agent tokens", "/settings/agent-tokens", &[ManageAgents]),
         ],
     ),
 ];
+
+/// The pages that show a user with only grants their tasks.
+const ON_TASKS: [&str; 5] = ["/approvals", "/tasks", "/monitors", "/timers", "/executions"];
 
 pub(crate) struct Link {
     pub(crate) name: &'static str,
@@ -65,7 +69,10 @@ impl Navigation {
         for (name, destinations) in GROUPS {
             let pages: Vec<Link> = destinations
                 .iter()
-                .filter(|(.., permissions)| permissions.iter().any(|needed| caller.may(*needed).is_ok()))
+                .filter(|(_, path, permissions)| {
+                    permissions.iter().any(|needed| caller.may(*needed).is_ok())
+                        || (caller.has_only_grants() && ON_TASKS.contains(path))
+                })
                 .map(|&(name, path, _)| Link { name, path, is_current: name == current_page })
                 .collect();
             let is_current = pages.iter().any(|page| page.is_current);

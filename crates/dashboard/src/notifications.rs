@@ -320,7 +320,7 @@ async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]
     let mut operable = BTreeSet::new();
     for id in tasks {
         let task = visitor.call.service.task_service().task(caller, id).await;
-        if task.is_ok_and(|task| visitor.may_operate(&task.owner)) {
+        if task.is_ok_and(|task| visitor.may_operate(&task)) {
             operable.insert(id);
         }
     }

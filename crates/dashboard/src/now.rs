@@ -200,7 +200,7 @@ async fn failure(
     let query = ExecutionQuery { task: Some(task.id), ..ExecutionQuery::newest(1) };
     let latest =
         service.execution_service().executions_by_status(&visitor.caller, &query, &Status::FAILURES).await?;
-    let may_operate = visitor.may_operate(&task.owner);
+    let may_operate = visitor.may_operate(&task);
     let name = task.definition.name;
     let Some(row) = latest.items.first() else {
         return Ok(FailedExecution {

@@ -106,8 +106,11 @@ async fn sign_in(request: &HttpRequest, shared: &Shared) -> Result<HeaderValue, 
     let redirect_uri = shared.site.url(request) + CALLBACK_PATH;
     let roles = shared.admission.roles();
     let user = provider.finish(&shared.service, &attempt, &code, &redirect_uri, &roles).await;
-    let user = user.map_err(|error| logged(&error))?;
-    let token = shared.admission.admit_oidc_user(&user, provider.session(), request);
+    let (user, groups) = user.map_err(|error| logged(&error))?;
+    if !shared.admission.has_access(&user, &groups) {
+        return Err(logged(&provider.no_role()));
+    }
+    let token = shared.admission.admit_oidc_user(&user, groups, provider.session(), request);
     let token = token.map_err(|problem| logged(&problem.detail()))?;
     token_cookie(shared, request, &token).ok_or_else(|| "the token cannot be stored in a cookie".into())
 }

@@ -103,7 +103,7 @@ impl ParameterInput {
 }
 
 fn page(visitor: &Visitor, task: TaskView, entered: &Entries, mut errors: Vec<ValidationError>) -> Page {
-    visitor.caller.may_operate(&task.owner)?;
+    visitor.caller.may_start_task(&task)?;
     let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
     let parameters = task.definition.parameters.iter();
     let inputs =
@@ -146,7 +146,9 @@ pub(crate) async fn start(visitor: Visitor, form: Result<Form<Entries>, actix_we
     if entered.is_empty() && !task.definition.parameters.is_empty() {
         return Ok(see_other(&format!("/tasks/{}/run", task.id)));
     }
-    let body = request_body(&task, &entered);
+    // Finding a value's type can match its patterns.
+    let form = (task.clone(), entered.clone());
+    let body = visitor.call.service.compute(&visitor.caller, move || request_body(&form.0, &form.1)).await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
     match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
         Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),

@@ -95,9 +95,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let row = service.execution_service().execution(caller, visitor.call.execution()?).await?;
     let log = LogView::of(&visitor, &row, &request, format!("/executions/{}", row.id)).await?;
     let task = service.task_service().task(caller, row.task).await.ok();
-    let may_operate = visitor.may_operate(task.as_ref().map_or("", |task| &task.owner));
+    let may_operate = service.execution_service().may_control(caller, &row).is_ok();
     let has_task = task.is_some();
-    let may_edit = task.as_ref().is_some_and(|task| caller.may_change(&task.owner).is_ok());
+    let may_edit = task.as_ref().is_some_and(|task| caller.may_change_task(task).is_ok());
     let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.definition.name);
     let is_monitor = service.monitor_service().is_monitor(caller, row.task);
     // A monitor's result is the ping's body, which is also its output.
@@ -247,8 +247,7 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
 pub(crate) async fn confirm_cancel(visitor: Visitor) -> Page {
     let service = &visitor.call.service;
     let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
-    let task = service.task_service().task(&visitor.caller, row.task).await.ok();
-    visitor.caller.may_operate(task.as_ref().map_or("", |task| &task.owner))?;
+    service.execution_service().may_control(&visitor.caller, &row)?;
     let back = format!("/executions/{}", row.id);
     if row.status.is_final() {
         return Ok(see_other(&back));

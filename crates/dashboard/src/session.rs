@@ -81,6 +81,8 @@ pub(crate) async fn home(request: HttpRequest, shared: Data<Shared>) -> HttpResp
         return with_token(&shared, &request, &token);
     }
     match Visitor::extract(&request).await {
+        // The overview sums up the whole tenant.
+        Ok(visitor) if visitor.caller.has_only_grants() => super::frame::see_other("/tasks"),
         Ok(visitor) => now::show(visitor).await.unwrap_or_else(|error| error.error_response()),
         Err(_) => sign_in_page(&shared, ""),
     }

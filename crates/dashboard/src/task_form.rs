@@ -30,8 +30,8 @@ use super::task_history::version;
 
 /// Fires that are shown.
 const FIRES: usize = 5;
-/// The fields that determine the schedule. The others may still be missing.
-const SCHEDULE: [&str; 5] = ["trigger", "calendars", "start_at", "end_at", "max_runs"];
+/// The fields that determine the schedule, and the labels, which a grant may require. The others may still be missing.
+const SCHEDULE: [&str; 6] = ["labels", "trigger", "calendars", "start_at", "end_at", "max_runs"];
 /// The height of the YAML view in lines. A longer text scrolls and has no line numbers.
 const YAML_ROWS_MIN: usize = 16;
 const YAML_ROWS_MAX: usize = 3_000;
@@ -132,7 +132,7 @@ fn digest(draft: &Draft) -> String {
 /// The task that the path names, if the visitor may change it.
 async fn changeable(visitor: &Visitor) -> Result<TaskView, PageError> {
     let task = visitor.call.service.task_service().task(&visitor.caller, visitor.call.task()?).await?;
-    visitor.caller.may_change(&task.owner)?;
+    visitor.caller.may_change_task(&task)?;
     Ok(task)
 }
 
@@ -181,7 +181,7 @@ impl<'a> Editor<'a> {
         match self.id() {
             None => {
                 let names = service.task_service().names_in(caller, &[node]).await.map_err(errors_of)?;
-                service.task_service().check_new_among(caller, node, "", &names)
+                service.task_service().validate_new(caller, node, "", &names).await
             }
             Some(task) => {
                 service.task_service().check_replacement(caller, task, node).await.map_err(errors_of)
@@ -345,7 +345,7 @@ impl<'a> Editor<'a> {
 
 /// Shows an empty form, one for a monitor, or a copy of the task `from`.
 pub(crate) async fn new(visitor: Visitor) -> Page {
-    visitor.caller.may(Permission::CreateTasks)?;
+    visitor.caller.may_on_some_tasks(Permission::CreateTasks)?;
     let mut parameters = visitor.call.parameters()?;
     let is_monitor = parameters.flag("monitor");
     let source = parameters.id::<TaskId>("from");

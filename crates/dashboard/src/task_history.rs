@@ -111,6 +111,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         _ => None,
     };
     let page = HistoryPage {
+        may_change: caller.may_change_task(&task).is_ok(),
         frame: Frame::new("Tasks", task.definition.name, &visitor),
         id,
         headline: match task.version {
@@ -118,7 +119,6 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             versions => format!("Changed {}", counted(versions as usize - 1, "time", "times")),
         },
         present: task.version,
-        may_change: caller.may_change(&task.owner).is_ok(),
         rows: found.iter().enumerate().take(ROWS).map(row).map(VersionRow::bounded).collect(),
         compared,
         older: found.get(ROWS).map(|next| next.version),

@@ -142,7 +142,7 @@ pub(crate) async fn of_task(visitor: Visitor) -> Page {
         notice,
         fired,
         key: &key,
-        may_operate: visitor.may_operate(&task.owner),
+        may_operate: visitor.may_operate(&task),
         rows: timers
             .iter()
             .take(limit)
@@ -165,7 +165,7 @@ pub(crate) async fn confirm_cancellation(visitor: Visitor) -> Page {
     let key = parameters.text("key").unwrap_or_default();
     parameters.finish()?;
     let (task, _) = timer_task(&visitor).await?;
-    visitor.caller.may_operate(&task.owner)?;
+    visitor.caller.may_operate_task(&task)?;
     let back = format!("/tasks/{}/timers", task.id);
     let Some(timer) = visitor.call.service.timer_service().timer(&visitor.caller, task.id, &key).await?
     else {

@@ -117,6 +117,8 @@ impl<'a> Container<'a> {
         ];
         args.extend(own.keys().map(|name| format!("--env={name}")));
         args.extend(self.user.map(|user| format!("--user={user}")));
+        let sandbox = launch.files.sandbox.take();
+        args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
         args.extend(self.mounts.iter().cloned());
         args.extend(share_attempt_files(&launch.directory)?);

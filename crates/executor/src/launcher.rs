@@ -11,18 +11,20 @@
 //! works after a `kill -9` of the node.
 //!
 //! The *starter* is the guardian's child. It switches to the program's user if that differs from the node's,
-//! sets its parent-death signal, applies the limits, and calls `exec`.
+//! sets its parent-death signal, applies the limits and the sandbox, and calls `exec`.
 //!
 //! Descendants outside the program's group survive only if the guardian itself is killed. The node then kills
 //! the group.
 
 mod child_signals;
 mod collect;
+mod collectable;
 mod descendants;
 mod events;
 mod group;
 mod guardian;
 mod memory;
+mod sandbox;
 mod server;
 mod starter;
 
@@ -37,8 +39,10 @@ use escapement_domain::execution::usage::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::container::ContainerHandle;
+use super::file_rules::FileRules;
 use super::user::RunAs;
 pub(crate) use collect::{Collected, Wanted};
+pub(crate) use sandbox::check_sandbox_support;
 pub(crate) use server::ForkRequest;
 
 /// The hidden subcommand.
@@ -70,6 +74,8 @@ pub(crate) struct Launch {
     pub(crate) last_resort_ms: u64,
     /// The files to send after the final message, if any.
     pub(crate) wanted: Option<Wanted>,
+    /// The host's rules, with absolute paths. An engine is not confined: it confines its container.
+    pub(crate) files: FileRules,
     /// The container that the program starts. It is removed when the program has ended.
     pub(crate) container: Option<ContainerHandle>,
 }

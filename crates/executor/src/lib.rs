@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `offload` | HTTP calls run on the actors' thread, and at high rates on threads of their own |
 //! | `launcher` | starts a program, and collects its artifacts as the program's user. Each program has a guardian process, which comes from a fork server (decision 26) |
+//! | `launcher/sandbox`, `launcher/collectable` | confine a program, and decide which files may be its artifacts |
 //! | `secrets/substitution` | encodes each value for its position |
 //! | `mask` | searches the output stream for secrets before it is split or truncated |
 //!
@@ -21,6 +22,7 @@ mod cgroups;
 mod container;
 mod descriptors;
 mod egress;
+mod file_rules;
 mod http;
 mod items;
 pub mod junit;
@@ -36,6 +38,7 @@ mod reloading;
 mod removal;
 mod rules;
 mod secrets;
+mod tenant_threads;
 mod umask;
 mod user;
 mod users;
@@ -51,10 +54,13 @@ pub use egress::{Cidr, EgressRefused, EgressRule};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::ERROR_BYTES_MAX;
+pub use file_rules::{FileRules, Sandbox};
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
-pub use parameters::{ParameterSchema, count_patterns, with_checked_values};
+pub use parameters::{
+    ParameterSchema, check_schema_cost, count_patterns, is_quick_to_check, with_checked_values,
+};
 pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
@@ -62,6 +68,7 @@ pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,
 };
+pub use tenant_threads::run_for_tenant;
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;

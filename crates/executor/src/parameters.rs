@@ -6,6 +6,7 @@
 
 mod schema;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::ports::{
@@ -22,8 +23,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-pub use self::schema::{ParameterSchema, count_patterns};
-use super::{failure, secrets};
+pub use self::schema::{ParameterSchema, check_schema_cost, count_patterns};
+use super::{failure, run_for_tenant, secrets};
 
 /// Bytes of values and schemas whose check is cheaper than passing it to another thread.
 const QUICK_CHECK_BYTES_MAX: usize = 1_024;
@@ -63,18 +64,24 @@ fn check(values: &AttemptValues) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether checking this many bytes of values is cheaper than passing the work to another thread.
+#[must_use]
+pub fn is_quick_to_check(parameters: &BTreeMap<String, Parameter>, value_bytes: usize) -> bool {
+    let schema_bytes: usize = parameters.values().map(|parameter| parameter.schema.len()).sum();
+    value_bytes + schema_bytes <= QUICK_CHECK_BYTES_MAX
+        && parameters.values().all(|parameter| !parameter.schema.contains("pattern"))
+}
+
 /// As [`with_checked_values`], on another thread: compiling and matching patterns can take many milliseconds.
-#[expect(clippy::disallowed_methods, reason = "executors are adapters, which the simulation replaces")]
-async fn check_in_background(action: Action, values: Arc<AttemptValues>) -> Result<Action, String> {
-    let is_simple = |parameter: &Parameter| !parameter.schema.contains("pattern");
-    let schema_bytes: usize = values.parameters.values().map(|parameter| parameter.schema.len()).sum();
-    let is_quick = values.document.len() + schema_bytes <= QUICK_CHECK_BYTES_MAX
-        && values.parameters.values().all(is_simple);
-    if values.parameters.is_empty() || is_quick {
+async fn check_in_background(
+    tenant: &str,
+    action: Action,
+    values: Arc<AttemptValues>,
+) -> Result<Action, String> {
+    if values.parameters.is_empty() || is_quick_to_check(&values.parameters, values.document.len()) {
         return with_checked_values(action, &values);
     }
-    let checked = tokio::task::spawn_blocking(move || with_checked_values(action, &values)).await;
-    checked.map_err(|error| format!("cannot validate the parameters: {error}"))?
+    run_for_tenant(tenant, move || with_checked_values(action, &values)).await
 }
 
 /// Checks an attempt's values before passing it to the inner executor.
@@ -93,7 +100,7 @@ impl Executor for ValueChecker {
         let Some(values) = order.values.clone() else { return self.inner.run(order, output, cancel) };
         let (inner, clock) = (self.inner.clone(), self.clock.clone());
         async move {
-            match check_in_background(order.action, values).await {
+            match check_in_background(&order.tenant, order.action, values).await {
                 Ok(action) => {
                     order.action = action;
                     inner.run(order, output, cancel).await

@@ -44,6 +44,7 @@ use super::output::Transcript;
 use super::removal::remove;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
+use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure, items};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{Receiver, fetch_inputs};
@@ -92,6 +93,8 @@ struct Inner {
     rules: Reloadable<ResolvedRules>,
     groups: Option<Cgroups>,
     starting: Arc<Semaphore>,
+    /// Only one attempt of a tenant waits for `starting`, so that tenants take turns.
+    next_to_start: TenantShares,
     work: PathBuf,
     launcher: ForkClient,
     clock: Arc<dyn Clock>,
@@ -126,7 +129,16 @@ impl ProcessExecutor {
         let starting = Arc::new(Semaphore::new(processors * STARTING_PER_PROCESSOR));
         let (groups, exchange) = (Cgroups::take_over(), OnceLock::new());
         let launcher = ForkClient::new(launcher);
-        Ok(Self(Arc::new(Inner { rules, groups, starting, work, launcher, clock, exchange })))
+        Ok(Self(Arc::new(Inner {
+            rules,
+            groups,
+            starting,
+            next_to_start: TenantShares::new(),
+            work,
+            launcher,
+            clock,
+            exchange,
+        })))
     }
 
     /// Lets programs keep artifacts and read those of earlier steps. Only the first call has an effect.
@@ -250,7 +262,9 @@ impl Inner {
         let ready = async {
             let writer = self.prepare_artifacts(program, transcript).await?;
             delay_reason = "too many programs are starting at once";
+            let turn = self.next_to_start.of(&program.order.tenant, 1).acquire_owned().await;
             let start_permit = Arc::clone(&self.starting).acquire_owned().await.ok();
+            drop(turn);
             delay_reason = "the program's guardian process is still starting";
             let guardian = self.launcher.guardian().await.map_err(no_guardian)?;
             Ok::<_, String>((writer, start_permit, guardian))

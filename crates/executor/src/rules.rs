@@ -1,14 +1,17 @@
 //! A node's rules for programs: which may run, as which user, and how much output is stored.
 
 use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
+use escapement_domain::command::Programs;
 use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};
 
 use super::container::ContainerRules;
+use super::file_rules::FileRules;
 use super::users::ProcessUsers;
 
 /// Default limit on the artifacts of an attempt, in bytes.
 const ARTIFACT_BYTES: u64 = 1 << 30;
+const SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh", "fish", "csh", "tcsh"];
 
 /// A node's rules for programs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +30,23 @@ pub struct ProcessRules {
     pub artifact_bytes: u64,
     /// Which containers may run.
     pub containers: ContainerRules,
+    /// Which files programs may use and keep.
+    #[serde(default)]
+    pub files: FileRules,
+}
+
+impl ProcessRules {
+    /// The programs that this machine can run under these rules.
+    #[must_use]
+    pub fn offered_programs(&self) -> Programs {
+        match &self.policy {
+            _ if self.files.check_enforceable().is_err() => Programs::Listed(std::iter::empty().collect()),
+            ProcessPolicy::Any => Programs::Any,
+            ProcessPolicy::Listed(listed) => {
+                Programs::Listed(listed.iter().map(|path| path.as_str().into()).collect())
+            }
+        }
+    }
 }
 
 impl Default for ProcessRules {
@@ -40,6 +60,7 @@ impl Default for ProcessRules {
             output_bytes_max: OUTPUT_BYTES_MAX,
             artifact_bytes: ARTIFACT_BYTES,
             containers: ContainerRules::default(),
+            files: FileRules::default(),
         }
     }
 }
@@ -54,6 +75,11 @@ pub enum ProcessPolicy {
 }
 
 impl ProcessPolicy {
+    pub(crate) fn allows_shell(&self) -> bool {
+        let Self::Listed(listed) = self else { return true };
+        listed.iter().any(|path| path.rsplit_once('/').is_some_and(|(_, name)| SHELLS.contains(&name)))
+    }
+
     /// Checks whether a program may run on this node.
     ///
     /// # Errors

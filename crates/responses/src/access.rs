@@ -1,4 +1,4 @@
-//! Response types for secrets, API keys and revoked tokens.
+//! Response types for secrets, API keys, grants and revoked tokens.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +24,39 @@ pub struct Secret {
     /// labels.
     #[serde(default, deserialize_with = "crate::received::secret_scope")]
     pub allow: Option<SecretScope>,
+}
+
+/// A role on the tasks that have certain labels.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Grant {
+    /// The name, from the path.
+    pub name: String,
+    /// A user's `sub`, `key:NAME` for an API key, or `group:NAME` for a group of the identity provider.
+    pub subject: String,
+    /// The role.
+    pub role: String,
+    /// The role applies to the tasks that have all of these labels.
+    pub labels: BTreeMap<String, String>,
+    /// When it was last changed.
+    pub updated_at: String,
+    /// Who did it.
+    pub updated_by: String,
+}
+
+impl Grant {
+    /// The grant of this name.
+    #[must_use]
+    pub fn of(name: &str, stored: &escapement_domain::grant::StoredGrant) -> Self {
+        Self {
+            name: name.to_owned(),
+            subject: stored.grant.subject.to_string(),
+            role: stored.grant.role.to_string(),
+            labels: by_name(&stored.grant.labels),
+            updated_at: stored.granted_at.to_string(),
+            updated_by: stored.granted_by.to_string(),
+        }
+    }
 }
 
 /// An API key, without the key itself.
@@ -128,12 +161,14 @@ impl From<SecretView> for Secret {
     }
 }
 
+/// Splits labels that are written as `name=value`.
+fn by_name(labels: &[std::sync::Arc<str>]) -> BTreeMap<String, String> {
+    let pairs = labels.iter().filter_map(|label| label.split_once('='));
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_tree()
+}
+
 impl From<ApiKeyView> for ApiKey {
     fn from(view: ApiKeyView) -> Self {
-        let by_name = |labels: &[std::sync::Arc<str>]| -> BTreeMap<String, String> {
-            let pairs = labels.iter().filter_map(|label| label.split_once('='));
-            pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_tree()
-        };
         Self {
             name: view.name.to_string(),
             roles: view.roles.iter().map(ToString::to_string).collect(),

@@ -86,6 +86,10 @@ pub struct JoinToken {
     pub expires_at: String,
     /// How many more agents may join with it.
     pub uses: u32,
+    /// The names that they may have; empty if it fixes none.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub names: Vec<String>,
 }
 
 /// A newly created join token.
@@ -108,6 +112,7 @@ impl JoinToken {
             labels: owned(&token.labels),
             expires_at: token.expires_at.to_string(),
             uses: token.uses,
+            names: token.names.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -21,7 +21,7 @@ use sha2::Sha256;
 
 use super::jwt_provider::install_jwt_provider;
 use super::permission::CustomRoles;
-use super::token::{Claims, MintError, ReceivedClaims, TokenError};
+use super::token::{MintError, ReceivedClaims, TokenError};
 use crate::reloadable::Reloadable;
 
 /// Minimum size of an HS256 secret: the size of the hash (RFC 7518, 3.2).
@@ -414,7 +414,7 @@ impl Keys {
     }
 
     /// Signs claims.
-    pub(crate) fn sign(&self, claims: &Claims) -> Result<String, MintError> {
+    pub(crate) fn sign(&self, claims: &impl serde::Serialize) -> Result<String, MintError> {
         let signing = self.active().signing.ok_or(MintError::CannotSign)?;
         jsonwebtoken::encode(&Header::new(signing.algorithm), claims, &signing.key)
             .map_err(MintError::Signing)

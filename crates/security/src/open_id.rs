@@ -2,6 +2,7 @@
 //!
 //! Does not contain: fetching them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use escapement_domain::timestamp::Timestamp;
@@ -10,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::keys::Keys;
 use super::permission::{CustomRoles, Role};
-use super::token::{ReceivedClaims, TokenError};
+use super::token::{ReceivedClaims, TokenError, strings_in};
 
 /// An identity provider and its claim mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ pub struct OidcUser {
     pub subject: String,
     /// The tenant.
     pub tenant: String,
-    /// The roles, at least one.
+    /// The roles. A user without one has only grants.
     pub roles: Vec<Role>,
 }
 
@@ -165,6 +166,25 @@ impl OpenId {
     /// # Errors
     /// [`OidcUserError::NoClaim`] and [`OidcUserError::NoRole`].
     pub fn user_of(&self, claims: &UserClaims, custom: &CustomRoles) -> Result<OidcUser, OidcUserError> {
+        let user = self.member_of(claims, custom)?.0;
+        if user.roles.is_empty() { Err(self.no_role()) } else { Ok(user) }
+    }
+
+    /// The error for a user who has neither a role nor a grant.
+    #[must_use]
+    pub fn no_role(&self) -> OidcUserError {
+        OidcUserError::NoRole(self.roles_claim.clone())
+    }
+
+    /// Maps claims to a user, who may have no role, and their groups: the values of the roles claim and of `groups`.
+    ///
+    /// # Errors
+    /// [`OidcUserError::NoClaim`].
+    pub fn member_of(
+        &self,
+        claims: &UserClaims,
+        custom: &CustomRoles,
+    ) -> Result<(OidcUser, Vec<String>), OidcUserError> {
         let text = |name: &String| {
             let found = claims.values(name).filter_map(Value::as_str).find(|text| !text.is_empty());
             found.map(str::to_owned).ok_or_else(|| OidcUserError::NoClaim(name.clone()))
@@ -174,17 +194,15 @@ impl OpenId {
             TenantMapping::Claim(name) => text(name)?,
         };
         let mut granted = claims.values(&self.roles_claim).map(|claimed| self.roles_of(claimed, custom));
-        let roles = granted.find(|roles| !roles.is_empty());
-        let roles = roles.ok_or_else(|| OidcUserError::NoRole(self.roles_claim.clone()))?;
-        Ok(OidcUser { subject: text(&self.subject_claim)?, tenant, roles })
+        let roles = granted.find(|roles| !roles.is_empty()).unwrap_or_default();
+        let groups: BTreeSet<&str> =
+            claims.values(&self.roles_claim).chain(claims.values("groups")).flat_map(strings_in).collect();
+        let groups = groups.into_iter().map(str::to_owned).collect();
+        Ok((OidcUser { subject: text(&self.subject_claim)?, tenant, roles }, groups))
     }
 
     fn roles_of(&self, claimed: &Value, custom: &CustomRoles) -> Vec<Role> {
-        let values: Vec<&str> = match claimed {
-            Value::String(only) => vec![only],
-            Value::Array(several) => several.iter().filter_map(Value::as_str).collect(),
-            _ => Vec::new(),
-        };
+        let values = strings_in(claimed);
         if self.roles.is_empty() {
             return values.iter().filter_map(|name| custom.named(name).ok()).collect();
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use escapement_formats::json::unknown_name_error;
 
+use super::grants::GrantedRole;
 use super::token::Principal;
 
 /// Defines the permissions, each with its name, the lowest built-in role that has it, and a description.
@@ -55,7 +56,7 @@ permissions! {
     ChangeTasks, "tasks.change", Admin, "Change and delete all tasks of the tenant";
     Audit, "audit.read", Admin, "Read the events of the tenant";
     ManageSecrets, "secrets.manage", Admin, "Set, list and delete secrets";
-    ManageTokens, "tokens.manage", Admin, "Create and revoke API keys, revoke tokens, disable users";
+    ManageTokens, "tokens.manage", Admin, "Create and revoke API keys and grants, revoke tokens, disable users";
     ManageNotifications, "notifications.manage", Admin, "Change, test and replay notifications, and change alert rules";
     ManageCalendars, "calendars.manage", Admin, "Change calendars";
     ManageLimits, "limits.manage", Admin, "Change pools and limits";
@@ -96,6 +97,8 @@ pub enum Role {
     ClusterAdmin,
     /// A role that the configuration defines.
     Custom(Arc<CustomRole>),
+    /// A role on some tasks. It has no name and no permission in the tenant as a whole.
+    Granted(Arc<GrantedRole>),
 }
 
 /// A role that the configuration defines.
@@ -122,6 +125,7 @@ impl Role {
             Self::Admin => "admin",
             Self::ClusterAdmin => "cluster-admin",
             Self::Custom(role) => &role.name,
+            Self::Granted(_) => "",
         }
     }
 
@@ -130,6 +134,7 @@ impl Role {
     pub fn has(&self, permission: Permission) -> bool {
         match (self, permission.least_role()) {
             (Self::Custom(role), _) => role.permissions.contains(&permission),
+            (Self::Granted(_), _) => false,
             (Self::ClusterAdmin, least) => least == Self::ClusterAdmin,
             (_, Self::ClusterAdmin) => false,
             (role, least) => *role >= least,

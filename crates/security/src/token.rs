@@ -60,6 +60,36 @@ pub struct Claims {
     pub jti: Option<String>,
 }
 
+/// The claims of a session for a member of groups.
+#[derive(Serialize)]
+struct GroupClaims<'a> {
+    #[serde(flatten)]
+    claims: Claims,
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    groups: &'a [String],
+}
+
+/// What a valid token says.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct VerifiedToken {
+    /// Its holder.
+    pub principal: Principal,
+    /// Its `jti`, by which it may have been revoked.
+    pub id: Option<String>,
+    /// Its `groups`, to which roles may be granted.
+    pub groups: Vec<String>,
+}
+
+/// The strings in a claim that is a list or a single one.
+pub(crate) fn strings_in(claim: &Value) -> Vec<&str> {
+    match claim {
+        Value::String(only) => vec![only],
+        Value::Array(several) => several.iter().filter_map(Value::as_str).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// The claims of a received token. All are optional, so that an error can name the missing one.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct ReceivedClaims {
@@ -67,6 +97,9 @@ pub(crate) struct ReceivedClaims {
     tenant: Option<String>,
     #[serde(default, deserialize_with = "one_or_many")]
     roles: Vec<String>,
+    /// Providers send it in many shapes, and only strings are of use.
+    #[serde(default)]
+    groups: Value,
     exp: Option<f64>,
     nbf: Option<f64>,
     iss: Option<Value>,
@@ -217,12 +250,8 @@ impl ReceivedClaims {
         Self { exp, nbf, ..Self::default() }
     }
 
-    /// Validates the claims of a token with a verified signature. Also returns its `jti`.
-    fn check(
-        self,
-        trusted: &TrustSettings,
-        now: Timestamp,
-    ) -> Result<(Principal, Option<String>), TokenError> {
+    /// Validates the claims of a token with a verified signature.
+    fn check(self, trusted: &TrustSettings, now: Timestamp) -> Result<VerifiedToken, TokenError> {
         self.check_validity_period(now)?;
         if !claim_matches(self.iss.as_ref(), trusted.issuer.as_deref()) {
             return Err(TokenError::Issuer);
@@ -237,7 +266,12 @@ impl ReceivedClaims {
         let tenant = self.tenant.filter(|tenant| is_name(tenant)).ok_or(TokenError::NoTenant)?;
         // Roles that this program does not know may mean something to others.
         let roles = self.roles.iter().filter_map(|role| trusted.roles.named(role).ok()).collect();
-        Ok((Principal { subject, tenant, roles, limits: None }, self.jti))
+        let groups = strings_in(&self.groups).into_iter().map(str::to_owned).collect();
+        Ok(VerifiedToken {
+            principal: Principal { subject, tenant, roles, limits: None },
+            id: self.jti,
+            groups,
+        })
     }
 
     /// Checks `exp` and `nbf`.
@@ -275,6 +309,14 @@ impl Keys {
         token: &str,
         now: Timestamp,
     ) -> Result<(Principal, Option<String>), TokenError> {
+        self.verify_token(token, now).map(|verified| (verified.principal, verified.id))
+    }
+
+    /// As [`Keys::verify`], with everything that the token says.
+    ///
+    /// # Errors
+    /// As [`Keys::verify`].
+    pub fn verify_token(&self, token: &str, now: Timestamp) -> Result<VerifiedToken, TokenError> {
         match token.len() {
             0 => Err(TokenError::Missing),
             1..=TOKEN_BYTES_MAX => self.bearer_claims(token)?.check(&self.trusted.get(), now),
@@ -294,6 +336,23 @@ impl Keys {
         time_to_live: Duration,
         now: Timestamp,
     ) -> Result<String, MintError> {
+        let token = self.mint_with_groups(subject, tenant, roles, &[], time_to_live, now);
+        token.and_then(|token| if roles.is_empty() { Err(MintError::NoRole) } else { Ok(token) })
+    }
+
+    /// As [`Keys::mint`], for a user who may have only grants, of their own or of their groups.
+    ///
+    /// # Errors
+    /// As [`Keys::mint`].
+    pub fn mint_with_groups(
+        &self,
+        subject: &str,
+        tenant: &str,
+        roles: &[Role],
+        groups: &[String],
+        time_to_live: Duration,
+        now: Timestamp,
+    ) -> Result<String, MintError> {
         if !is_name(subject) {
             return Err(MintError::Name("subject"));
         }
@@ -302,9 +361,6 @@ impl Keys {
         }
         if !is_name(tenant) {
             return Err(MintError::Name("tenant"));
-        }
-        if roles.is_empty() {
-            return Err(MintError::NoRole);
         }
         let iat = now.0.div_euclid(1_000);
         let exp = i64::try_from(time_to_live.as_secs()).ok().and_then(|seconds| iat.checked_add(seconds));
@@ -316,7 +372,7 @@ impl Keys {
         let tenant = tenant.to_owned();
         let mut claims = Claims { sub, tenant, roles, iat, exp, iss, aud, jti: None };
         claims.jti = Some(token_id(&claims));
-        self.sign(&claims)
+        self.sign(&GroupClaims { claims, groups })
     }
 }
 

@@ -21,6 +21,12 @@ pub enum ServiceError {
     /// The caller lacks a role. Do not retry.
     #[error(transparent)]
     Denied(#[from] Denied),
+    /// The caller may not do this to a part of what it concerns. Do not retry.
+    #[error("{reason}")]
+    Forbidden {
+        /// The part, and the remedy.
+        reason: String,
+    },
     /// There is no such task for this tenant.
     #[error("there is no such task")]
     NoSuchTask,

@@ -25,7 +25,7 @@
 //! | `monitors` | jobs that run elsewhere and report by pings |
 //! | `reports` | statistics and compliance reports |
 //! | `secrets` | secrets, their scopes, master keys |
-//! | `access` | API keys, revoked tokens, disabled users, tenants |
+//! | `access` | API keys, grants, revoked tokens, disabled users, tenants |
 //! | `shards` | the link between clusters, the directory of tenants, moves, exports and imports |
 //! | `audit` | events, hash chains, legal holds |
 //! | `cluster` | membership, configuration, backups |
@@ -47,6 +47,7 @@ pub mod limits;
 mod lookups;
 pub mod monitors;
 pub mod notifications;
+mod offloading;
 pub mod read_models;
 mod rejection_wording;
 mod released;
@@ -177,6 +178,8 @@ pub struct Service {
     alert_memory: Arc<alerts::current::AlertMemory>,
     gateway: Arc<agents::gateway::Gateway>,
     shards: Arc<shards::ShardState>,
+    /// Whether validation may use other threads.
+    has_threads: Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl fmt::Debug for Service {
@@ -201,6 +204,7 @@ impl Service {
             alert_memory: Arc::default(),
             gateway: Arc::default(),
             shards: Arc::default(),
+            has_threads: Arc::default(),
         }
     }
 

@@ -203,8 +203,9 @@ impl ReasonChecker {
                 overlap == Overlap::QueueOne && task.competing().any(|rival| rival.held)
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
+            // The invariant *quota* judges it.
+            SkipReason::QuotaReached { .. } => true,
             SkipReason::OwnerDisabled { .. }
-            | SkipReason::QuotaReached { .. }
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }
             | SkipReason::NotApproved { .. }

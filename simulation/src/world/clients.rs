@@ -517,6 +517,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         | ServiceError::History(_)
         | ServiceError::Stopped { .. } => OperationOutcome::Unknown,
         ServiceError::Denied(_)
+        | ServiceError::Forbidden { .. }
         | ServiceError::NotTaken { .. }
         | ServiceError::ShardUnavailable { .. }
         | ServiceError::Cluster(_)

@@ -243,6 +243,7 @@ impl World {
         if self.settings.profile == Profile::Workflows {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
+            tokio::task::spawn_local(workflow_clients::set_quotas(self.clone()));
         }
         if self.settings.profile == Profile::Timers {
             tokio::task::spawn_local(timer_clients::operate(self.clone()));

@@ -1,18 +1,20 @@
-//! The clients of the profile `workflows`: an operator who runs, changes, cancels and retries workflows, and an
-//! approver.
+//! The clients of the profile `workflows`: an operator who runs, changes, cancels and retries workflows, an
+//! approver, and an administrator who sets quotas.
 
 use std::rc::Rc;
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::quota::Quota;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Requirement;
 use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{Caller, Service, ServiceError};
+use futures::FutureExt as _;
 
 use super::World;
-use super::clients::TENANTS;
+use super::clients::{TENANTS, caller};
 use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
 use crate::rng::SimRng;
@@ -24,6 +26,8 @@ const TENANT: &str = TENANTS[2];
 const TASKS: usize = 5;
 /// The mean pause between two requests of a client, in ms.
 const PAUSE_MS: u64 = 200;
+/// How long a quota stays, in ms.
+const QUOTA_PERIOD_MS: u64 = 2_000;
 /// How many of the latest records are searched for something to retry.
 const RECENT_RECORDS: usize = 300;
 
@@ -61,6 +65,22 @@ pub(super) async fn approve(world: Rc<World>) {
             Some(decision) => drop(perform(&world, ClientRequest::Workflow(decision)).await),
             None => world.pause(2 * PAUSE_MS).await,
         }
+    }
+}
+
+/// Changes the quota of open executions until the world heals. The last one stays, and all runs must end under it.
+pub(super) async fn set_quotas(world: Rc<World>) {
+    while world.healed().is_none() {
+        let open_executions = world.context.draw(|rng| rng.pick(&[None, None, Some(6), Some(12), Some(24)]));
+        let put = move |service: Service| async move {
+            service
+                .limit_service()
+                .put_quota(&caller(None), TENANT, Quota { open_executions, ..Quota::default() })
+                .await
+        };
+        // The log shows whether it was applied.
+        world.call_home(TENANT, QUOTA_PERIOD_MS, move |service| put(service).boxed_local()).await;
+        world.pause(QUOTA_PERIOD_MS).await;
     }
 }
 

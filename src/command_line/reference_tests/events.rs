@@ -8,7 +8,7 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 33] = [
+const DESCRIPTIONS: [(&str, &str); 35] = [
     ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
     ("AgentOffline", "An agent's heartbeats stopped."),
     ("AgentOnline", "An offline agent is in contact again."),
@@ -20,6 +20,8 @@ const DESCRIPTIONS: [(&str, &str); 33] = [
     ),
     ("ApprovalGranted", "The record's actor granted an approval. The next event ends the step."),
     ("ApprovalRejected", "The record's actor rejected an approval. The next event fails the step."),
+    ("ArtifactRead", "The actor downloaded an artifact of an execution. Repeats are counted together."),
+    ("OutputRead", "The actor read the output of an execution. Repeats are counted together."),
     ("ChannelReencrypted", "A notification's channel was encrypted with another master key."),
     ("HookReencrypted", "A hook's credentials were encrypted with another master key."),
     ("LimitDeleted", "A concurrency limit was deleted."),

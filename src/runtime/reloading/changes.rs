@@ -10,7 +10,7 @@ use escapement_domain::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 21] = [
+const RELOADED: [&str; 23] = [
     "execution.container_engine",
     "execution.container_images",
     "execution.container_mounts",
@@ -20,6 +20,8 @@ const RELOADED: [&str; 21] = [
     "execution.output_bytes",
     "execution.output_bytes_max",
     "execution.artifact_bytes",
+    "execution.artifact_directories",
+    "execution.sandbox",
     "execution.egress_allow",
     "execution.proxy",
     "execution.proxy_resolves",
@@ -157,7 +159,12 @@ fn copy_values(next: &mut Config, found: &Config, capabilities: ReloadCapabiliti
     } else {
         execution.programs.policy.clone()
     };
+    // A path that the file no longer names may be in use until the restart.
+    let private = BTreeSet::from_iter(
+        [&execution.programs, &wanted.programs].map(|rules| rules.files.private.clone()).concat(),
+    );
     execution.programs = escapement_executor::ProcessRules { policy, ..wanted.programs.clone() };
+    execution.programs.files.private = private.into_iter().collect();
     execution.egress = wanted.egress.clone();
     execution.route = wanted.route.clone();
     next.trusted = found.trusted.clone();

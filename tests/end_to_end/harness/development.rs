@@ -11,7 +11,7 @@ use super::api::Api;
 use super::disk::Disk;
 use super::node::Node;
 use super::ports::free_port;
-use super::program::{PROGRAM, command};
+use super::program::{PROGRAM, command, escapement};
 
 /// A development node in its own temporary directory.
 #[derive(Debug)]
@@ -90,6 +90,14 @@ impl Development {
     pub(crate) fn api(&self) -> Api {
         let token = fs::read_to_string(self.data().join("admin.token")).expect("a token");
         self.node.api(token.trim())
+    }
+
+    /// A client for another person. An API key would count as the administrator in approvals.
+    pub(crate) fn user(&self, subject: &str, role: &str) -> Api {
+        let key = self.data().join("jwt.key").display().to_string();
+        let mint =
+            ["token", "mint", "--key-file", &key, "--subject", subject, "--tenant", "acme", "--role", role];
+        self.node.api(escapement(&mint).expect(0).out.trim())
     }
 }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::loan::{LoanEvent, LoanRequest};
 use super::{AgentId, AgentReport, JoinToken, Labels};
+use crate::codec::Since;
 use crate::command::AttemptResult;
 use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::record::Hash;
@@ -271,4 +272,12 @@ pub enum AgentRejection {
         "the occurrence is lent to the task's host (`offline`): while the host is connected, skip it and run the task manually instead"
     )]
     OccurrenceLent,
+    /// The join token is for other names.
+    #[error("the join token is for other names: choose one of them with --name")]
+    NameNotInToken(Since<23>),
+    /// Work is addressed to the name, or was.
+    #[error(
+        "a task selects this name, or another agent had it: join with a token for the name (`escapement agent token --name NAME`)"
+    )]
+    NameNeedsToken(Since<23>),
 }

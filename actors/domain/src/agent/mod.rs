@@ -9,7 +9,7 @@ pub mod loan;
 mod messages;
 pub mod protocol;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use hosts::{BatchSize, HostRequirement, HostSelector, Hosts, IfOffline, RunOn, image_matches};
 pub use messages::{AgentEnd, AgentEvent, AgentRejection, AgentRequest, AttemptUpdate};
 
+use crate::codec::Since;
 use crate::command::WorkerCapabilities;
 use crate::identifier::{ExecutionId, NodeId, TenantId};
 use crate::record::Hash;
@@ -24,6 +25,8 @@ use crate::timestamp::{Span, Timestamp};
 
 /// The format version that introduced agents.
 pub const FORMAT: u8 = 20;
+/// The format version from which join tokens decide about names.
+pub const TOKEN_NAMES_SINCE: u8 = 23;
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
 pub const LOST_AFTER: Span = Span::minutes(10);
 
@@ -117,4 +120,7 @@ pub struct JoinToken {
     pub expires_at: Timestamp,
     /// How many more agents may join with it.
     pub uses: u32,
+    /// The names that they may have. If empty, any name that no agent has had and no task selects.
+    #[serde(with = "Since::<23>")]
+    pub names: BTreeSet<Arc<str>>,
 }

@@ -188,7 +188,7 @@ impl SkipReason {
             Self::Paused => "the task was paused",
             Self::OwnerDisabled { .. } => "the task's owner was a disabled user or a revoked API key",
             Self::QuotaReached { .. } => {
-                "the tenant had reached its quota of open executions (quota: open_executions)"
+                "the tenant had reached its quota of open executions (quota: open_executions), or the limit on their parameter values"
             }
             Self::Exhausted => "the task had reached its maximum number of runs (max_runs)",
             Self::ByHand => "it was skipped manually",

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::loan::Lent;
 use crate::codec::Since;
+use crate::limits::SMALL_VALUE_BYTES_MAX;
 use crate::task::sealed::Sealed;
 use crate::timer::TimerOrigin;
+use crate::workflow::abbreviated_item;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,4 +32,29 @@ pub struct Binding {
     /// The timer that started it.
     #[serde(with = "Since::<21>")]
     pub timer: Option<TimerOrigin>,
+    /// Set if `matrix` is abbreviated: the sequence of the record from which the whole item can be taken.
+    #[serde(with = "Since::<23>")]
+    pub matrix_record: Option<u64>,
+}
+
+impl Binding {
+    fn large_item(&self) -> Option<&str> {
+        self.matrix.as_ref().filter(|item| item.size() > SMALL_VALUE_BYTES_MAX)?.text()
+    }
+
+    /// The binding as the state keeps it. A large item is left out, because the run has its values.
+    pub(crate) fn without_large_item(self: &Arc<Self>) -> Arc<Self> {
+        match self.large_item() {
+            Some(_) => Arc::new(Self { matrix: None, ..(**self).clone() }),
+            None => self.clone(),
+        }
+    }
+
+    /// The binding in the record `sequence` as the history keeps it, with a large item abbreviated.
+    #[must_use]
+    pub fn abbreviated(self: &Arc<Self>, sequence: u64) -> Arc<Self> {
+        let Some(item) = self.large_item().and_then(abbreviated_item) else { return self.clone() };
+        let matrix = Some(Sealed::in_clear(item.into_bytes()));
+        Arc::new(Self { matrix, matrix_record: Some(sequence), ..(**self).clone() })
+    }
 }

@@ -1,8 +1,10 @@
 //! Applies a committed command: deduplicates it, decides, records events and grants attempts.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use super::Replica;
+use super::budget::RECORD_COST;
 use super::placement::next_grant;
 use super::window::Recalled;
 use crate::codec::Since;
@@ -114,6 +116,8 @@ pub(super) struct ApplyContext<'a> {
     records: &'a mut Vec<Record>,
     /// The number of records that earlier commands of the entry made.
     earlier_records: usize,
+    /// The units of [work](super::budget) of this command so far.
+    pub(super) work: Cell<usize>,
 }
 
 /// The likely slot of an event's task; `open` is the event's execution.
@@ -143,7 +147,21 @@ impl<'a> ApplyContext<'a> {
         let at = replica.logged.max(stamped);
         let tenant = TenantId::CLUSTER;
         let earlier_records = records.len();
-        Self { replica, index, at, stamped, ahead_ms, is_outdated, client, tenant, records, earlier_records }
+        replica.budget.enter(index);
+        let work = Cell::new(0);
+        Self {
+            replica,
+            index,
+            at,
+            stamped,
+            ahead_ms,
+            is_outdated,
+            client,
+            tenant,
+            records,
+            earlier_records,
+            work,
+        }
     }
 
     /// The records of this command so far.
@@ -160,7 +178,7 @@ impl<'a> ApplyContext<'a> {
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
         if let Some(task) = task.filter(|task| task.rules.has_parameters || task.rules.is_workflow()) {
-            self.replica.bind_parameters(task, self.client, &mut event);
+            self.charge(self.replica.bind_parameters(task, self.client, &mut event));
         }
         let stream = slot.map(|_| {
             let stream = task.map(|task| task.stream).unwrap_or_default();
@@ -194,8 +212,23 @@ impl<'a> ApplyContext<'a> {
                 || matches!(record.event, Event::FormatAdopted(..)),
             "a record uses a format that not every member can read"
         );
+        self.charge(RECORD_COST + record.body.len());
         self.replica.evolve_in(slot.flatten(), &record);
         self.records.push(record);
+    }
+
+    /// Records the events of an occurrence, and deducts them from the budget if its task is metered.
+    pub(super) fn record_start(
+        &mut self,
+        tenant: TenantId,
+        is_metered: bool,
+        events: impl IntoIterator<Item = Event>,
+    ) {
+        let before = self.work.get();
+        events.into_iter().for_each(|event| self.record(tenant, event));
+        if is_metered {
+            self.charge_start(tenant, self.work.get() - before);
+        }
     }
 
     /// Appends a record of another cluster to a hash chain, under its original hash.

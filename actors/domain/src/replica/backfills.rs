@@ -8,8 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use super::budget::Work;
 use super::chains::RUN_ORIGINS_SINCE;
 use super::evolve::not_handled;
+use super::parameters::DEFERRED_REQUESTERS_SINCE;
+use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
@@ -43,6 +46,9 @@ pub struct Backfill {
     pub left: VecDeque<Timestamp>,
     /// The correlation ID of all of its executions.
     pub correlation_id: Arc<str>,
+    /// Who started it.
+    #[serde(with = "Since::<23>")]
+    pub requested_by: Option<Arc<str>>,
 }
 
 impl Replica {
@@ -84,6 +90,8 @@ impl Replica {
                     open: 0,
                     left: instants.iter().copied().collect(),
                     correlation_id: record.header.correlation_id.clone(),
+                    requested_by: (self.format >= DEFERRED_REQUESTERS_SINCE)
+                        .then(|| record.header.actor.clone()),
                 };
                 self.backfills.insert(*backfill, started);
             }
@@ -180,14 +188,19 @@ impl ApplyContext<'_> {
 
     /// Continues the backfills whose runs have ended.
     pub(super) fn continue_backfills(&mut self) {
-        for id in self.replica.ready_backfills().collect::<Vec<_>>() {
-            self.continue_backfill(id);
+        if self.budget_left(Work::Backfills) == 0 {
+            return;
         }
+        let mut ready: Vec<CommandId> = self.replica.ready_backfills().collect();
+        self.rotate(&mut ready);
+        ready.into_iter().for_each(|id| self.continue_backfill(id));
     }
 
     /// Runs the next instants of a backfill up to its concurrency, and ends it when none is left.
     pub(super) fn continue_backfill(&mut self, id: CommandId) {
-        while let Some(backfill) = self.replica.backfills.get(&id) {
+        while let Some(backfill) = self.replica.backfills.get(&id)
+            && self.budget_left(Work::Backfills) > 0
+        {
             let tenant = backfill.tenant;
             let task = backfill.task;
             let open = self.replica.open_runs_of(id);
@@ -199,7 +212,7 @@ impl ApplyContext<'_> {
                 None if open == 0 => Event::BackfillEnded { task, backfill: id, left_out: 0 },
                 Some(_) | None => return,
             };
-            self.record(tenant, event);
+            self.metered(Work::Backfills, |step| step.record(tenant, event));
         }
     }
 }

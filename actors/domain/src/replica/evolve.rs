@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::breakers::target_succeeded;
 use super::corrections::same_trigger;
+use super::parameters::DEFERRED_REQUESTERS_SINCE;
 use super::placement::Condition;
 use super::window::CommandTimes;
 use super::{Replica, Tenant};
@@ -163,6 +164,7 @@ impl Replica {
                 if self.format >= HISTORY_FIELDS_SINCE && !same_trigger(&task.definition, definition) {
                     task.note_trigger(at);
                 }
+                self.named_hosts.release(tenant, &task.named_hosts());
                 let former = std::mem::replace(&mut task.rules, rules);
                 task.version = *version;
                 task.revision = revision;
@@ -173,6 +175,7 @@ impl Replica {
                     task.next = None;
                     task.drop_moves();
                 }
+                self.named_hosts.add(tenant, &task.named_hosts());
                 self.bloom_index.put(task);
                 self.listeners.remove(tenant, task.id, &former);
                 self.listeners.add(task);
@@ -200,6 +203,7 @@ impl Replica {
         self.chains.link(task.tenant, task.id, task.rules.after.as_ref());
         self.index_offline((task.tenant, task.id), &task.rules, true);
         self.listeners.add(&task);
+        self.named_hosts.add(task.tenant, &task.named_hosts());
         self.index.insert(task.tenant, task.id, task.slot);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
         self.tasks.put(task.slot, task);
@@ -227,11 +231,13 @@ impl Replica {
         match &record.event {
             Event::TaskScheduled { slot, .. } if record.event.lent().is_some() => {
                 self.settle_lent(*slot, 1);
-                self.open(record);
+                self.open(record, None);
             }
             Event::TaskScheduled { slot, occurrence, next, .. } => {
+                // Settling a moved occurrence forgets who moved it.
+                let requester = self.deferred_requester(*slot, *occurrence);
                 self.settle_occurrence(*slot, *occurrence, *next, 1);
-                self.open(record);
+                self.open(record, requester);
             }
             Event::TaskSkipped { occurrence: Occurrence::Step { .. }, .. } => {}
             Event::TaskSkipped { slot, task, execution, occurrence, scheduled_at, next, .. } => {
@@ -241,7 +247,7 @@ impl Replica {
                     self.settle_occurrence(*slot, *occurrence, *next, 0);
                 }
                 self.expire_join_outcomes(record.header.tenant, *task, *occurrence, None);
-                self.chains.skipped(*task, *execution, *occurrence, record.header.sequence);
+                self.chains.skipped(*task, *execution, *occurrence, self.end_record(record.header.sequence));
                 let last = LastExecution {
                     id: *execution,
                     status: Status::Skipped,
@@ -267,6 +273,10 @@ impl Replica {
                     Change::Move { to } => overrides.insert(*at, Override::Move { to: *to, done: false }),
                     Change::Skip | Change::Restore => overrides.remove(at),
                 });
+                if matches!(change, Change::Move { .. }) && self.format >= DEFERRED_REQUESTERS_SINCE {
+                    let actor = record.header.actor.clone();
+                    task.activity.change(|activity| activity.moved_by.change(|all| all.insert(*at, actor)));
+                }
             }
             Event::TaskReplanned { slot, next, .. } => {
                 if let Some(task) = self.tasks.get_mut(*slot) {
@@ -371,7 +381,7 @@ impl Replica {
             Event::TaskLost { execution, .. } => self.close(*execution, Status::Lost, record),
             Event::TaskReopened { execution, .. } => {
                 self.reopened.insert(*execution, (record.header.log_index, at));
-                self.open(record);
+                self.open(record, None);
             }
             other => not_handled(other),
         }
@@ -444,7 +454,7 @@ impl Replica {
     fn close(&mut self, id: ExecutionId, status: Status, record: &Record) {
         self.detach_execution(id, target_succeeded(&record.event));
         let Some(open) = self.executions.remove(&id) else { return };
-        self.quotas.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
+        self.quotas.closed(&open);
         if id.is_step() {
             // For its run, a host that went offline in the queue is the same as one that was offline before.
             let is_skip = matches!(

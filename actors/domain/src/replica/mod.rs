@@ -5,7 +5,7 @@
 //! possible attempts are granted.
 //!
 //! Invariants: state changes only through records, so a fold over all tenants' records in (log index,
-//! ordinal) order gives the same state. The work of one command is bounded, and [`Replica::left_over`]
+//! ordinal) order gives the same state. The work of one entry is [bounded](budget), and [`Replica::left_over`]
 //! reports a remainder.
 //!
 //! Does not contain: side effects. Nothing is started, sent or stored here.
@@ -29,6 +29,7 @@ mod apply;
 pub mod backfills;
 pub mod bloom_index;
 mod breakers;
+pub mod budget;
 mod bulk;
 pub mod calendars;
 pub mod causes;
@@ -63,6 +64,7 @@ pub mod security;
 pub mod shards;
 pub mod slots;
 pub mod snapshot;
+mod snapshot_parts;
 mod tasks;
 mod tenants;
 mod timers;
@@ -77,6 +79,7 @@ use std::sync::Arc;
 use alerts::Alerts;
 use backfills::Backfill;
 use bloom_index::{BloomIndex, BloomQuery};
+use budget::Budget;
 use bulk::Bulk;
 use calendars::Calendars;
 use chains::{Chains, Workflows};
@@ -131,6 +134,8 @@ pub struct Replica {
     /// Values shared between tasks; not part of a snapshot.
     interned: Interned,
     pool_users: UsageCounts,
+    /// The hosts that tasks select by name.
+    named_hosts: UsageCounts,
     workers: Workers,
     /// Executions leased to external workers.
     leased: BTreeSet<ExecutionId>,
@@ -171,6 +176,7 @@ pub struct Replica {
     shards: shards::Shards,
     turns: u64,
     revisions: u64,
+    budget: Budget,
 }
 
 /// A tenant and the head of its hash chain.
@@ -197,6 +203,7 @@ impl Default for Replica {
             queue: Queue::default(),
             interned: Interned::default(),
             pool_users: UsageCounts::default(),
+            named_hosts: UsageCounts::default(),
             workers: Workers::new(),
             leased: BTreeSet::new(),
             gone: BTreeMap::new(),
@@ -229,6 +236,7 @@ impl Default for Replica {
             shards: shards::Shards::default(),
             turns: 0,
             revisions: 0,
+            budget: Budget::default(),
         }
     }
 }
@@ -411,7 +419,7 @@ impl Replica {
         self.bulks.values().any(Bulk::committed)
             || self.chains.left_over()
             || self.ready_backfills().next().is_some()
-            || self.workflows.left_over()
+            || self.has_due_runs()
             || self.queue.next_workflow().is_some()
             || self.has_host_work()
             || self.publications.left_over()

@@ -24,7 +24,8 @@ struct Source {
 }
 
 impl Replica {
-    pub(super) fn open(&mut self, record: &Record) {
+    /// `requester` replaces the record's actor.
+    pub(super) fn open(&mut self, record: &Record, requester: Option<Arc<str>>) {
         let (Event::TaskScheduled { slot, execution: id, occurrence, scheduled_at, binding, .. }
         | Event::TaskReopened { slot, execution: id, occurrence, scheduled_at, binding, .. }) = &record.event
         else {
@@ -40,7 +41,8 @@ impl Replica {
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
-        let actor = Some(actor.clone()).filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
+        let actor = requester.or_else(|| Some(actor.clone()));
+        let actor = actor.filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
         let mut execution = Execution {
             id,
             task,
@@ -65,7 +67,7 @@ impl Replica {
             retry_items: None,
             cause: None,
             requested_by: whole.as_ref().map_or(actor, |whole| whole.requested_by.clone()),
-            binding: binding.clone(),
+            binding: binding.as_ref().map(Binding::without_large_item),
         };
         match &record.event {
             Event::TaskScheduled { held: true, .. } => execution.stage = Stage::Held,
@@ -85,7 +87,7 @@ impl Replica {
             self.timers.opened(&execution);
             self.publications.began(occurrence);
         }
-        self.quotas.change(execution.tenant, |used| used.open_executions += 1);
+        self.quotas.opened(&execution);
         self.executions.insert(id, Arc::new(execution));
     }
 

@@ -5,60 +5,83 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Replica;
+use super::budget::JSON_BYTE_COST;
 use crate::command::Client;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
+use crate::identifier::TaskId;
 use crate::json::Json;
 use crate::task::parameters;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
+/// The format version from which moves, backfills and joins remember who caused them.
+pub(super) const DEFERRED_REQUESTERS_SINCE: u8 = 23;
+
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
-    /// A workflow also gets its requesters, of which `client` is one.
-    pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) {
-        let mut requesters = BTreeSet::from_iter(client.map(|client| client.subject.clone()));
-        if let Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } = event {
-            requesters.extend(self.indirect_requesters(*occurrence));
-        }
-        let (cause, scheduled_at, binding) = match event {
+    /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
+    pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
+        let (scheduled_at, occurrence) = match &*event {
             // A step uses the values of its run, and a resumed run keeps its own.
             event if event.execution().is_some_and(|id| id.is_step() || self.workflow_run(id).is_some()) => {
-                return;
+                return 0;
             }
             // It was lent under an earlier definition.
-            event if event.lent().is_some() => return,
-            Event::TaskScheduled { execution, occurrence, scheduled_at, binding, .. }
-            | Event::TaskSkipped { execution, occurrence, scheduled_at, binding, .. } => (
-                self.cause_of_occurrence(task.id, &task.rules, *execution, *occurrence),
-                *scheduled_at,
-                binding,
-            ),
-            Event::TaskReopened { cause, scheduled_at, binding, .. } => {
-                (cause.as_ref().and_then(Sealed::text).map(str::to_owned), *scheduled_at, binding)
+            event if event.lent().is_some() => return 0,
+            Event::TaskScheduled { execution, occurrence, scheduled_at, .. }
+            | Event::TaskSkipped { execution, occurrence, scheduled_at, .. } => {
+                (*scheduled_at, Some((*execution, *occurrence)))
             }
-            _ => return,
+            Event::TaskReopened { scheduled_at, .. } => (*scheduled_at, None),
+            _ => return 0,
         };
-        let Ok(definition) = task.definition.open_definition() else { return };
-        let mut cause = cause.as_deref().and_then(Json::parse).unwrap_or_else(|| Json::Object([].into()));
-        if let Json::Object(fields) = &mut cause
-            && definition.parameters.values().any(|parameter| parameter.from.is_some())
-        {
-            fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
+        let definition = task.rules.has_parameters.then(|| task.definition.open_definition());
+        let Ok(definition) = definition.transpose() else { return 0 };
+        let mut work = definition.as_ref().map_or(0, |_| task.definition.size());
+        let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
+        let mut cause = Json::Object([].into());
+        if parameters.values().any(|parameter| parameter.from.is_some()) {
+            let text = match (&*event, occurrence) {
+                (Event::TaskReopened { cause, .. }, _) => {
+                    cause.as_ref().and_then(Sealed::text).map(str::to_owned)
+                }
+                (_, Some((id, occurrence))) => self.cause_of_occurrence(task.id, &task.rules, id, occurrence),
+                (_, None) => None,
+            };
+            work += JSON_BYTE_COST * text.as_ref().map_or(0, String::len);
+            cause = text.as_deref().and_then(Json::parse).unwrap_or(cause);
+            if let Json::Object(fields) = &mut cause {
+                fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
+            }
         }
+        let (Event::TaskScheduled { binding, .. }
+        | Event::TaskSkipped { binding, .. }
+        | Event::TaskReopened { binding, .. }) = event
+        else {
+            return work;
+        };
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
-        let values = parameters::values(&definition.parameters, given.as_ref(), &cause);
-        requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
+        let (values, bytes) = parameters::values_and_cost(&parameters, given.as_ref(), &cause);
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
-        requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
-        requesters.retain(|_| task.rules.is_workflow());
+        let mut requesters = BTreeSet::new();
+        if task.rules.is_workflow() {
+            requesters.extend(client.map(|client| client.subject.clone()));
+            if let Some((_, occurrence)) = occurrence {
+                requesters.extend(self.indirect_requesters(task.id, occurrence));
+                requesters.extend(self.deferred_requester(task.slot, occurrence));
+            }
+            requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
+            requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
+        }
         *binding =
             Some(Arc::new(Binding { parameters: Some(values), requesters, timer, ..Binding::default() }));
+        work + JSON_BYTE_COST * bytes
     }
 
-    /// Who published the event of an occurrence, or started or retried an earlier step of its chain.
-    pub(super) fn indirect_requesters(&self, occurrence: Occurrence) -> Vec<Arc<str>> {
+    /// Who published the event of an occurrence, or started or retried an execution that it follows.
+    pub(super) fn indirect_requesters(&self, task: TaskId, occurrence: Occurrence) -> Vec<Arc<str>> {
         match occurrence {
             Occurrence::Event(event) => {
                 self.publications.get(event).and_then(|event| event.publisher.clone()).into_iter().collect()
@@ -66,7 +89,17 @@ impl Replica {
             Occurrence::After { run, .. } => {
                 self.chains.run(run).into_iter().flat_map(|run| &run.requesters).cloned().collect()
             }
+            Occurrence::Joined { .. } => self.chains.requesters_of_join(task, occurrence),
             _ => Vec::new(),
+        }
+    }
+
+    /// Who moved an occurrence or started its backfill. The scheduler opens its execution later.
+    pub(super) fn deferred_requester(&self, slot: u32, occurrence: Occurrence) -> Option<Arc<str>> {
+        match occurrence {
+            Occurrence::Moved(at) => self.tasks.get(slot)?.activity.moved_by.get(&at).cloned(),
+            Occurrence::Backfill { backfill, .. } => self.backfills.get(&backfill)?.requested_by.clone(),
+            _ => None,
         }
     }
 }

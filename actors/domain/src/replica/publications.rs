@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use super::evolve::not_handled;
 use crate::codec::Since;
 use crate::event::{Distribution, Event};
@@ -250,8 +251,9 @@ impl ApplyContext<'_> {
         self.record(tenant, published);
         let mut dispatched = DispatchResult::default();
         let in_turn = self.replica.publications.in_turn().any(|turn| turn == event);
-        if in_turn {
-            self.as_scheduler(|step| dispatched = step.dispatch(event, LISTENERS_PER_COMMAND_MAX));
+        let work = self.budget_left(Work::Events);
+        if in_turn && work > 0 {
+            self.as_scheduler(|step| dispatched = step.dispatch(event, LISTENERS_PER_COMMAND_MAX, work));
         }
         let DispatchResult { met, opened: mut executions, .. } = dispatched;
         executions.truncate(EVENT_EXECUTIONS_LISTED_MAX);
@@ -260,33 +262,51 @@ impl ApplyContext<'_> {
         Ok(Accepted::Event { event, at, met, executions, complete })
     }
 
-    /// Matches each tenant's next event against more tasks. The tenants share the per-command limit.
+    /// Matches each tenant's next event against more tasks. The tenants share the limit and the budget.
     pub(super) fn continue_events(&mut self) {
         let mut left = LISTENERS_PER_COMMAND_MAX;
         while left > 0 {
-            let in_turn: Vec<CommandId> = self.replica.publications.in_turn().take(left).collect();
+            let mut in_turn: Vec<CommandId> = self.replica.publications.in_turn().collect();
+            self.rotate(&mut in_turn);
+            in_turn.truncate(left);
             let Some(share) = left.checked_div(in_turn.len()) else { return };
+            let work = self.budget_left(Work::Events) / in_turn.len();
             for event in in_turn {
+                if self.budget_left(Work::Events) == 0 {
+                    return;
+                }
                 // An event without listeners also counts as work.
-                left -= self.dispatch(event, share).checked.max(1);
+                left -= self.dispatch(event, share, work).checked.max(1);
             }
         }
     }
 
-    /// Matches an event against the next batch of its listening tasks.
-    fn dispatch(&mut self, event: CommandId, most: usize) -> DispatchResult {
+    /// Matches an event against at least one and up to `most` more listeners, until that has cost `work`.
+    fn dispatch(&mut self, event: CommandId, most: usize, work: usize) -> DispatchResult {
+        self.metered(Work::Events, |step| {
+            step.match_listeners(event, most, step.work.get().saturating_add(work))
+        })
+    }
+
+    fn match_listeners(&mut self, event: CommandId, most: usize, work_end: usize) -> DispatchResult {
         let mut dispatched = DispatchResult::default();
         let Some(publication) = self.replica.publications.get(event).cloned() else { return dispatched };
         let DispatchProgress::After(after) = publication.dispatch else { return dispatched };
         let payload = publication.payload.text().and_then(Json::parse).unwrap_or_else(Json::null);
         let tenant = publication.tenant;
         let at = publication.at;
-        let mut listening: Vec<(TaskId, u32)> =
+        let listening: Vec<(TaskId, u32)> =
             self.replica.listeners.after(tenant, &publication.name, after).take(most + 1).collect();
-        let more = listening.len() > most;
-        listening.truncate(most);
-        for (_, slot) in &listening {
+        self.charge(JSON_BYTE_COST * publication.payload.size() + VISIT_COST * listening.len());
+        for (_, slot) in listening.iter().take(most) {
+            if dispatched.checked > 0 && self.work.get() >= work_end {
+                break;
+            }
+            dispatched.checked += 1;
             let Some(task) = self.replica.tasks.get(*slot) else { continue };
+            let filter =
+                task.rules.listens.as_ref().map_or(0, |listens| listens.cost(publication.payload.size()));
+            self.charge(JSON_BYTE_COST * filter);
             let decided = task_rules::match_event(task, &self.replica.executions, event, at, &payload);
             let decided = self.skip_if_blocked(task, decided, task.next);
             dispatched.met += u32::from(!decided.is_empty());
@@ -297,8 +317,8 @@ impl ApplyContext<'_> {
                 self.record(tenant, decision);
             }
         }
-        dispatched.checked = listening.len();
-        let up_to = listening.last().map(|(task, _)| *task).filter(|_| more);
+        let (checked, rest) = listening.split_at(dispatched.checked);
+        let up_to = checked.last().map(|(task, _)| *task).filter(|_| !rest.is_empty());
         self.record(tenant, Event::EventHandedOut(Distribution { event, up_to, met: dispatched.met }));
         dispatched
     }

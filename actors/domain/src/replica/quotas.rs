@@ -1,7 +1,7 @@
 //! Tenant quotas and usage: tasks, open executions, and executions started per minute.
 //!
 //! A request beyond a quota is rejected, and an occurrence beyond the quota of open executions is skipped
-//! with that reason. Executions beyond the per-minute quota are delayed by [placement](super::placement).
+//! with that reason. Steps of workflows wait instead. Executions beyond the per-minute quota are delayed by [placement](super::placement).
 //!
 //! Does not contain: disk usage.
 
@@ -15,6 +15,8 @@ use crate::codec::Since;
 use crate::event::{Event, PlacementEvent, SkipReason};
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TenantId};
+use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
+use crate::planted::{self, Bug};
 use crate::quota::{Quota, QuotaRequest};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
@@ -27,6 +29,10 @@ pub(super) struct Quotas {
     /// Only tenants that have a quota.
     pub(super) set: BTreeMap<TenantId, Quota>,
     used: BTreeMap<TenantId, QuotaUsage>,
+    /// Bytes of the open steps of workflows.
+    step_bytes: BTreeMap<TenantId, usize>,
+    /// Bytes of large parameter values in other open executions.
+    value_bytes: BTreeMap<TenantId, usize>,
 }
 
 /// A tenant's usage.
@@ -45,10 +51,34 @@ impl Quotas {
         tasks: &Slots,
         open: &BTreeMap<ExecutionId, Arc<Execution>>,
     ) -> Self {
-        let mut quotas = Self { set, used: BTreeMap::new() };
+        let mut quotas = Self { set, ..Self::default() };
         tasks.iter().for_each(|task| quotas.change(task.tenant, |used| used.tasks += 1));
-        open.values().for_each(|open| quotas.change(open.tenant, |used| used.open_executions += 1));
+        open.values().for_each(|open| quotas.opened(open));
         quotas
+    }
+
+    pub(super) fn opened(&mut self, open: &Execution) {
+        self.change(open.tenant, |used| used.open_executions += 1);
+        if let Some((held, bytes)) = self.held_by(open) {
+            *held.entry(open.tenant).or_default() += bytes;
+        }
+    }
+
+    pub(super) fn closed(&mut self, open: &Execution) {
+        self.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
+        if let Some((held, bytes)) = self.held_by(open) {
+            let left = held.remove(&open.tenant).unwrap_or(0).saturating_sub(bytes);
+            held.extend((left > 0).then_some((open.tenant, left)));
+        }
+    }
+
+    /// The count to which an execution adds, and its bytes. Shared bytes count too, because a snapshot repeats them.
+    fn held_by(&mut self, open: &Execution) -> Option<(&mut BTreeMap<TenantId, usize>, usize)> {
+        if open.id.is_step() {
+            return Some((&mut self.step_bytes, SMALL_VALUE_BYTES_MAX + open.definition.size()));
+        }
+        let bytes = open.binding.as_ref()?.parameters.as_ref()?.size();
+        (bytes > SMALL_VALUE_BYTES_MAX).then_some((&mut self.value_bytes, bytes))
     }
 
     /// Adjusts a tenant's usage.
@@ -72,6 +102,24 @@ impl Replica {
     #[must_use]
     pub fn used(&self, tenant: TenantId) -> QuotaUsage {
         self.quotas.used.get(&tenant).copied().unwrap_or_default()
+    }
+
+    /// Whether a tenant has reached its quota of open executions.
+    pub(super) fn is_at_quota(&self, tenant: TenantId) -> bool {
+        let most = self.quota(tenant).open_executions;
+        most.is_some_and(|most| self.used(tenant).open_executions >= u64::from(most))
+    }
+
+    pub(super) fn holds_too_many_values(&self, tenant: TenantId) -> bool {
+        self.is_metered() && self.quotas.value_bytes.get(&tenant) >= Some(&OPEN_VALUES_BYTES_MAX)
+    }
+
+    /// Whether a tenant's runs may open further steps. Otherwise each may have only one.
+    #[must_use]
+    pub fn has_capacity_for_steps(&self, tenant: TenantId) -> bool {
+        let is_full =
+            self.is_at_quota(tenant) || self.quotas.step_bytes.get(&tenant) >= Some(&OPEN_STEPS_BYTES_MAX);
+        !is_full || !self.is_metered() || planted::has(Bug::StepsBeyondQuota)
     }
 
     pub(super) fn evolve_quota(&mut self, tenant: TenantId, quota: Quota) {
@@ -105,6 +153,10 @@ impl ApplyContext<'_> {
 
     /// Rejects a requested execution if the tenant is at its quota of open executions.
     pub(super) fn check_open_quota(&self, tenant: TenantId) -> Result<(), Rejection> {
+        if self.replica.holds_too_many_values(tenant) {
+            let what = "bytes of parameter values in open executions".into();
+            return Err(Rejection::TooMany { what, limit: OPEN_VALUES_BYTES_MAX as u64 });
+        }
         let most = self.replica.quota(tenant).open_executions;
         let used = self.replica.used(tenant);
         within_quota("open executions", most, used.open_executions, 1)

@@ -1,4 +1,4 @@
-//! The tenants' secrets, API keys, revoked tokens and disabled users.
+//! The tenants' secrets, API keys, grants, revoked tokens and disabled users.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use super::apply::{ApplyContext, check_limit};
 use crate::activity::Activity;
 use crate::codec::Since;
 use crate::event::Event;
+use crate::grant::{GRANTS_MAX, StoredGrant};
 use crate::identifier::TenantId;
 use crate::limits::{
     ACTIVITIES_PER_COMMAND_MAX, API_KEY_USE_RECORD_INTERVAL, API_KEYS_MAX, DISABLED_USERS_MAX,
@@ -24,6 +25,8 @@ use crate::timestamp::Timestamp;
 
 /// The version of the formats since which users can be disabled.
 const DISABLED_SINCE: u8 = 13;
+/// The format version from which an API key counts as its creator in approvals.
+pub const KEY_CREATORS_SINCE: u8 = 23;
 
 /// A stored secret and who last set it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +90,12 @@ pub struct Security {
     /// By their `sub`.
     #[serde(with = "Since::<13>")]
     disabled_users: BTreeMap<(TenantId, Arc<str>), DisabledUser>,
+    /// The person behind each API key, by its subject. It outlives the key, as the runs that the key started do.
+    #[serde(with = "Since::<23>")]
+    key_creators: BTreeMap<(TenantId, Arc<str>), Arc<str>>,
+    /// By name.
+    #[serde(with = "Since::<23>")]
+    grants: BTreeMap<(TenantId, Arc<str>), StoredGrant>,
 }
 
 /// A tenant's entries of a map, by name.
@@ -130,6 +139,26 @@ impl Security {
         of(&self.api_keys, tenant)
     }
 
+    /// The person who created an API key, directly or through other keys. Any other subject stands for itself.
+    #[must_use]
+    pub fn person_behind<'a>(&'a self, tenant: TenantId, mut subject: &'a Arc<str>) -> &'a Arc<str> {
+        // Keys from before format 23 name only their creator, and replaced keys can name each other.
+        for _ in 0..API_KEYS_MAX {
+            let Some(name) = subject.strip_prefix(API_KEY_SUBJECT) else { break };
+            if let Some(person) = self.key_creators.get(&(tenant, subject.clone())) {
+                return person;
+            }
+            let Some(stored) = self.api_keys.get(&(tenant, name.into())) else { break };
+            subject = &stored.created_by;
+        }
+        subject
+    }
+
+    /// A tenant's grants, by name.
+    pub fn grants_of(&self, tenant: TenantId) -> impl Iterator<Item = (&Arc<str>, &StoredGrant)> {
+        (!self.grants.is_empty()).then(|| of(&self.grants, tenant)).into_iter().flatten()
+    }
+
     /// Whether a token of a tenant was revoked.
     #[must_use]
     pub fn is_revoked(&self, tenant: TenantId, id: &str) -> bool {
@@ -162,6 +191,8 @@ impl Security {
         self.secrets.retain(|(owner, _), _| *owner != tenant);
         self.api_keys.retain(|(owner, _), _| *owner != tenant);
         self.by_id.retain(|_, (owner, _)| *owner != tenant);
+        self.key_creators.retain(|(owner, _), _| *owner != tenant);
+        self.grants.retain(|(owner, _), _| *owner != tenant);
     }
 
     fn remove_api_key(&mut self, owner: &(TenantId, Arc<str>)) {
@@ -172,6 +203,8 @@ impl Security {
 
     pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         self.secrets.extend(transfer.entries(&source.secrets));
+        self.key_creators.extend(transfer.entries(&source.key_creators));
+        self.grants.extend(transfer.entries(&source.grants));
         for (owner, stored) in transfer.entries(&source.api_keys) {
             self.by_id.entry(stored.key.id).or_insert_with(|| owner.clone());
             self.api_keys.insert(owner, stored);
@@ -207,7 +240,23 @@ impl Replica {
         &self.security
     }
 
+    /// Remembers the person behind an API key that is about to be created or revoked.
+    fn note_key_creator(&mut self, record: &Record, event: &SecurityEvent) {
+        let (subject, is_new): (Arc<str>, _) = match event {
+            SecurityEvent::ApiKeyCreated { key, .. } => (ApiKey::subject(&key.name).into(), true),
+            SecurityEvent::ApiKeyRevoked { name, .. } => (ApiKey::subject(name).into(), false),
+            _ => return,
+        };
+        let tenant = record.header.tenant;
+        let person =
+            self.security.person_behind(tenant, if is_new { &record.header.actor } else { &subject }).clone();
+        self.security.key_creators.insert((tenant, subject), person);
+    }
+
     pub(super) fn evolve_security(&mut self, record: &Record, event: &SecurityEvent) {
+        if self.format >= KEY_CREATORS_SINCE {
+            self.note_key_creator(record, event);
+        }
         let tenant = record.header.tenant;
         let at = record.header.at;
         let by = &record.header.actor;
@@ -265,6 +314,13 @@ impl Replica {
             }
             SecurityEvent::Reencrypted { kind, name, value, .. } => {
                 self.evolve_reencrypted(tenant, *kind, name, value);
+            }
+            SecurityEvent::AccessGranted { name, grant, .. } => {
+                let stored = StoredGrant { grant: grant.clone(), granted_at: at, granted_by: by.clone() };
+                security.grants.insert((tenant, name.clone()), stored);
+            }
+            SecurityEvent::AccessRevoked { name, .. } => {
+                drop(security.grants.remove(&(tenant, name.clone())))
             }
             // Audit only; no decision depends on it.
             SecurityEvent::Noted { .. } => {}
@@ -330,6 +386,23 @@ impl ApplyContext<'_> {
             SecurityRequest::EnableUser { subject, .. } => {
                 self.set_disabled(subject, false);
                 return Ok(Accepted::Done);
+            }
+            SecurityRequest::PutGrant { name, grant, .. } => {
+                match security.grants.get(&(tenant, name.clone())) {
+                    Some(stored) if stored.grant == *grant => return Ok(Accepted::Done),
+                    Some(_) => {}
+                    None => check_limit("grants", security.grants_of(tenant).count() + 1, GRANTS_MAX)?,
+                }
+                (
+                    SecurityEvent::AccessGranted { name: name.clone(), grant: grant.clone(), since: Since },
+                    Accepted::Done,
+                )
+            }
+            SecurityRequest::RevokeGrant { name, .. } => {
+                let stored = security.grants.get(&(tenant, name.clone()));
+                let grant =
+                    stored.ok_or(Rejection::NoSuchGrant { name: name.clone(), since: Since })?.grant.clone();
+                (SecurityEvent::AccessRevoked { name: name.clone(), grant, since: Since }, Accepted::Done)
             }
             SecurityRequest::Note { activities, .. } => return self.note(activities),
             SecurityRequest::Reencrypt { items, .. } => return self.reencrypt(items),

@@ -9,13 +9,13 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use ring::digest::{Context, SHA256};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::agents::Agents;
 use super::alerts::Alerts;
 use super::backfills::Backfill;
 use super::bloom_index::BloomIndex;
+use super::budget::{Budget, METERED_SINCE};
 use super::bulk::Bulk;
 use super::calendars::{Calendars, CalendarsSnapshot};
 use super::chains::{self, Chains, WorkflowRun, Workflows};
@@ -34,18 +34,20 @@ use super::quotas::Quotas;
 use super::security::Security;
 use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
+use super::snapshot_parts::{read_part, read_part_if, write_part};
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
 use super::{Deletion, Replica, Tenant};
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::Settings;
+use crate::execution::binding::Binding;
 use crate::execution::state::Execution;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
-use crate::limits::SNAPSHOT_PART_BYTES_MAX;
 use crate::planted::{self, Bug};
 use crate::quota::Quota;
 use crate::record::Hash;
+use crate::task::sealed::Sealed;
 use crate::timer::{PendingTimers, Timer};
 use crate::timestamp::{Span, Timestamp};
 
@@ -243,7 +245,11 @@ impl Replica {
         let outside = |open: &Execution| open.grant().is_some_and(|grant| grant.is_leased());
         let leased = executions.values().filter(|open| outside(open)).map(|open| open.id).collect();
         let mut pool_users = UsageCounts::default();
-        tasks.iter().for_each(|task| pool_users.add(task.tenant, task.rules.pools()));
+        let mut named_hosts = UsageCounts::default();
+        for task in tasks.iter() {
+            pool_users.add(task.tenant, task.rules.pools());
+            named_hosts.add(task.tenant, &task.named_hosts());
+        }
         let numbered =
             tenants.iter().zip(0..).map(|(tenant, number)| (tenant.name.clone(), TenantId(number)));
         let workers: Workers = workers.into_iter().collect();
@@ -284,6 +290,7 @@ impl Replica {
             leased,
             interned,
             pool_users,
+            named_hosts,
             workers,
             gone,
             drained,
@@ -291,6 +298,7 @@ impl Replica {
             bulks: bulks.into_iter().collect(),
             turns: header.turns,
             revisions: header.revisions,
+            budget: Budget::default(),
         }
         .with_hosts())
     }
@@ -368,7 +376,7 @@ impl Snapshot {
             write_part(&**chunk, writer)?;
         }
         for execution in self.executions.values() {
-            write_part(&**execution, writer)?;
+            write_part(self.with_item(execution).as_ref().unwrap_or(execution), writer)?;
         }
         for publication in &self.publications {
             write_part(publication, writer)?;
@@ -398,6 +406,15 @@ impl Snapshot {
         self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))?;
         self.timers.iter().try_for_each(|(task, pending)| write_timers(*task, pending, writer))?;
         if header.has_shards { self.shards.write_to(writer) } else { Ok(()) }
+    }
+
+    /// The execution with the large item that the state leaves out, if the format needs it in the snapshot.
+    fn with_item(&self, open: &Execution) -> Option<Execution> {
+        let binding =
+            open.binding.as_ref().filter(|it| self.format < METERED_SINCE && it.matrix.is_none())?;
+        let run = self.workflows.binary_search_by_key(&open.run(), |(id, _)| *id).ok()?;
+        let matrix = Some(Sealed::in_clear(self.workflows[run].1.item_of(open.occurrence)?.into_bytes()));
+        Some(Execution { binding: Some(Arc::new(Binding { matrix, ..(**binding).clone() })), ..open.clone() })
     }
 
     /// The hash of the state.
@@ -497,9 +514,15 @@ fn read_executions(
     reader: &mut dyn Read,
 ) -> Result<BTreeMap<ExecutionId, Arc<Execution>>, SnapshotError> {
     let mut executions = BTreeMap::new();
+    let mut definitions = BTreeMap::new();
     for _ in 0..count {
         let mut execution: Execution = read_part("snapshot execution", reader)?;
         share_with_task(&mut execution, tasks);
+        if execution.id.is_step() {
+            execution.binding = execution.binding.as_ref().map(Binding::without_large_item);
+            let shared = definitions.entry(execution.definition.digest());
+            execution.definition = shared.or_insert(execution.definition).clone();
+        }
         if !planted::has(Bug::ForgetfulSnapshot) {
             executions.insert(execution.id, Arc::new(execution));
         }
@@ -523,34 +546,4 @@ fn read_notifications(header: &Header, reader: &mut dyn Read) -> Result<Notifica
     all.trackers =
         (0..header.trackers).map(|_| read_part("snapshot incidents", reader)).collect::<Result<_, _>>()?;
     Ok(all)
-}
-
-pub(super) fn write_part<T: Serialize>(part: &T, writer: &mut dyn Write) -> io::Result<()> {
-    let bytes = codec::encode(part);
-    writer.write_all(&(bytes.len() as u64).to_be_bytes())?;
-    writer.write_all(&bytes)
-}
-
-/// Reads an optional part, which is written only if it is not empty.
-fn read_part_if<T: DeserializeOwned + Default>(
-    is_present: bool,
-    what: &'static str,
-    reader: &mut dyn Read,
-) -> Result<T, SnapshotError> {
-    if is_present { read_part(what, reader) } else { Ok(T::default()) }
-}
-
-pub(super) fn read_part<T: DeserializeOwned>(
-    what: &'static str,
-    reader: &mut dyn Read,
-) -> Result<T, SnapshotError> {
-    let mut length = [0_u8; 8];
-    reader.read_exact(&mut length)?;
-    let length = u64::from_be_bytes(length);
-    if length > SNAPSHOT_PART_BYTES_MAX as u64 {
-        return Err(SnapshotError::PartTooLong(length));
-    }
-    let mut bytes = Vec::new();
-    reader.take(length).read_to_end(&mut bytes)?;
-    Ok(codec::decode::<_, SNAPSHOT_PART_BYTES_MAX>(what, &bytes)?)
 }

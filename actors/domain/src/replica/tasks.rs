@@ -166,18 +166,23 @@ impl ApplyContext<'_> {
         let current = self.own_task(task)?;
         self.require_enabled_owner(task)?;
         self.check_open_quota(self.tenant)?;
+        if !self.can_afford_start(current) {
+            // The proposer repeats it in a later entry.
+            return Err(Rejection::Overdue { due: self.at });
+        }
+        let is_metered = current.is_metered();
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let occurrence = Occurrence::Manual(command);
         let execution = ExecutionId::of(task, occurrence, self.at);
-        let events = task_rules::run(current, &self.replica.executions, occurrence, self.at)?;
-        for mut event in events {
-            if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = &mut event {
+        let mut events = task_rules::run(current, &self.replica.executions, occurrence, self.at)?;
+        for event in &mut events {
+            if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = event {
                 let given =
                     |values: &Sealed| Binding { parameters: Some(values.clone()), ..Binding::default() };
                 *binding = parameters.map(given).map(Arc::new);
             }
-            self.record(self.tenant, event);
         }
+        self.record_start(self.tenant, is_metered, events);
         let status = self.replica.executions.get(&execution).map_or(Status::Skipped, |open| open.status());
         Ok(Accepted::Execution { execution, status })
     }
@@ -186,7 +191,7 @@ impl ApplyContext<'_> {
         check_limit("fires in one command", items.len(), FIRES_PER_COMMAND_MAX)?;
         let mut settled = Settled::default();
         for item in items {
-            let decided = self.replica.tasks.get(item.slot).map(|task| {
+            let decided = self.affordable_task(item.slot).map(|task| {
                 let revision = self.replica.revision(task);
                 let fire = |open: &OpenExecutions| task_rules::fire(task, revision, open, item, self.at);
                 (task.tenant, self.decide_occurrence(task, item.next, fire))
@@ -212,14 +217,18 @@ impl ApplyContext<'_> {
         check_limit("fires in one command", items.len(), FIRES_PER_COMMAND_MAX)?;
         let mut settled = Settled::default();
         for (slot, at) in items {
-            let task = self.replica.tasks.get(*slot);
-            let decided = task.map(|task| {
+            let decided = self.affordable_task(*slot).map(|task| {
                 let fire = |open: &OpenExecutions| decide(task, open, *at, self.at);
                 (task.tenant, self.decide_occurrence(task, task.next, fire))
             });
             self.record_occurrence(*slot, decided, &mut settled);
         }
         Ok(settled.response())
+    }
+
+    /// The task in a slot, unless its occurrence must stay due. The wheel proposes that again.
+    fn affordable_task(&self, slot: u32) -> Option<&Task> {
+        self.replica.tasks.get(slot).filter(|task| self.can_afford_start(task))
     }
 
     fn record_occurrence(
@@ -232,10 +241,9 @@ impl ApplyContext<'_> {
             settled.ignored += 1;
             return;
         };
-        for event in events {
-            settled.count(&event);
-            self.record(tenant, event);
-        }
+        events.iter().for_each(|event| settled.count(event));
+        let is_metered = self.replica.tasks.get(slot).is_some_and(Task::is_metered);
+        self.record_start(tenant, is_metered, events);
         self.pause_if_failing(slot);
     }
 

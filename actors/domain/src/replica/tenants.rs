@@ -81,6 +81,7 @@ impl Replica {
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
+            self.named_hosts.release(tenant, &gone.named_hosts());
             self.forget_loan(&gone);
         }
         self.backfills.retain(|_, backfill| backfill.task != task);
@@ -98,8 +99,7 @@ impl Replica {
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
             self.timers.closed(&open);
-            let less = |count: u64| count.saturating_sub(1);
-            self.quotas.change(open.tenant, |used| used.open_executions = less(used.open_executions));
+            self.quotas.closed(&open);
         }
     }
 

@@ -36,6 +36,11 @@ impl Listening {
         })
     }
 
+    /// An estimate of the bytes that matching reads. Comparing two numbers reads all their digits, but quickly.
+    pub(crate) fn cost(&self, payload_bytes: usize) -> usize {
+        self.filter.iter().map(|(pointer, value)| pointer.len() + value.len() + payload_bytes / 64).sum()
+    }
+
     /// Whether an event with its name matches. A missing payload value equals nothing, not even `null`.
     #[must_use]
     pub fn is_met_by(&self, payload: &Json, published_at: Timestamp) -> bool {

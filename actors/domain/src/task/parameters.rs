@@ -29,17 +29,36 @@ pub struct Parameter {
 /// running with the default.
 #[must_use]
 pub fn values(parameters: &BTreeMap<String, Parameter>, given: Option<&Json>, cause: &Json) -> Sealed {
+    values_and_cost(parameters, given, cause).0
+}
+
+/// As [`values`], with the bytes of JSON that were read or written.
+pub(crate) fn values_and_cost(
+    parameters: &BTreeMap<String, Parameter>,
+    given: Option<&Json>,
+    cause: &Json,
+) -> (Sealed, usize) {
     let mut values = BTreeMap::new();
-    let mut bytes = 0;
+    let (mut bytes, mut cost) = (0, 0);
+    // All parameters may name the whole cause, so each part of it is written only once.
+    let mut written: BTreeMap<&str, Option<String>> = BTreeMap::new();
     for (name, parameter) in parameters {
-        let given = given.and_then(|given| given.field(name));
-        let value = given.or_else(|| cause.at(parameter.from.as_deref()?)).cloned();
-        let Some(value) = value.or_else(|| Json::parse(parameter.default.as_deref()?)) else { continue };
-        let text = value.to_string();
+        let mut write = |value: &Json| {
+            let text = value.to_string();
+            cost += text.len();
+            text
+        };
+        let given = given.and_then(|given| given.field(name)).map(&mut write);
+        let from = parameter.from.as_deref().filter(|_| given.is_none());
+        let taken = from
+            .and_then(|from| written.entry(from).or_insert_with(|| cause.at(from).map(&mut write)).as_ref());
+        let default = parameter.default.as_deref().filter(|_| given.is_none() && taken.is_none());
+        let default = default.and_then(Json::parse).as_ref().map(write);
+        let Some(text) = given.as_ref().or(taken).or(default.as_ref()) else { continue };
         if bytes + text.len() <= PARAMETER_VALUES_BYTES_MAX {
             bytes += text.len();
-            values.insert(name.clone(), Json::Plain(text));
+            values.insert(name.clone(), Json::Plain(text.clone()));
         }
     }
-    Sealed::in_clear(Json::Object(values).to_string().into_bytes())
+    (Sealed::in_clear(Json::Object(values).to_string().into_bytes()), cost)
 }

@@ -139,6 +139,11 @@ impl Sealed {
         Hash::of(&[&[scheme][..], &key.to_be_bytes(), bytes].concat())
     }
 
+    /// Bytes of the body.
+    pub(crate) fn size(&self) -> usize {
+        self.place.len()
+    }
+
     fn view(&self) -> View<'_> {
         let Envelope { scheme, key, bytes } = &*self.envelope;
         View { scheme: *scheme, key: *key, bytes: &bytes[self.place.start as usize..self.place.end as usize] }

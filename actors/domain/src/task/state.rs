@@ -1,6 +1,6 @@
 //! The state of one task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -83,6 +83,9 @@ pub struct Activity {
     /// The instants that are or were lent to its host.
     #[serde(with = "Since::<20>")]
     pub lent: Option<Box<LentWindow>>,
+    /// Who moved each of the moved occurrences.
+    #[serde(with = "Since::<23>")]
+    pub moved_by: SparseBox<BTreeMap<Timestamp, Arc<str>>>,
 }
 
 /// The duration and reason of a task's pause.
@@ -108,6 +111,7 @@ impl Sparse for Activity {
         clock_skew: None,
         pause: PauseTerms::NONE,
         lent: None,
+        moved_by: SparseBox::NONE,
     };
 
     fn is_none(&self) -> bool {
@@ -161,7 +165,25 @@ impl Task {
         &mut self,
         change: impl FnOnce(&mut BTreeMap<Timestamp, Override>) -> R,
     ) -> R {
-        self.activity.change(|activity| activity.overrides.change(change))
+        self.activity.change(|Activity { overrides, moved_by, .. }| {
+            let changed = overrides.change(change);
+            if !moved_by.is_empty() {
+                let is_moved = |at: &Timestamp| matches!(overrides.get(at), Some(Override::Move { .. }));
+                moved_by.change(|all| all.retain(|at, _| is_moved(at)));
+            }
+            changed
+        })
+    }
+
+    /// The hosts that the task or one of its steps selects by name.
+    pub(crate) fn named_hosts(&self) -> BTreeSet<Arc<str>> {
+        if !self.rules.is_workflow() {
+            let selector = self.rules.requirement.host().and_then(|needs| needs.selector.as_ref());
+            return selector.map(|selector| selector.names.clone()).unwrap_or_default();
+        }
+        let Ok(definition) = self.definition.open_definition() else { return BTreeSet::new() };
+        let of_steps = definition.action.steps().iter().filter_map(|step| step.hosts.as_ref());
+        definition.hosts.iter().chain(of_steps).flat_map(|hosts| &hosts.selector.names).cloned().collect()
     }
 
     /// Counts a run. The last allowed run also drops pending moved occurrences.

@@ -1,14 +1,19 @@
 //! The items of a matrix: every combination of the values of its axes.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::Axis;
 use crate::json::{Json, quoted};
-use crate::limits::{HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX};
+use crate::limits::{HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::task::sealed::Sealed;
+
+/// Bytes of a value that an abbreviated item shows.
+const SHOWN_VALUE_BYTES_MAX: usize = 64;
 
 /// The axes of a matrix by name, with each value as JSON text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,15 +105,49 @@ impl Matrix {
     /// An item as JSON text: an object with one value of each axis. The last axis changes fastest.
     #[must_use]
     pub fn item(&self, index: u32) -> String {
+        object(
+            self.values(index).into_iter().map(|(name, value)| (name, value.text().unwrap_or("null").into())),
+        )
+    }
+
+    /// As [`Matrix::item`] with long values shortened, if the item is large.
+    pub(crate) fn abbreviated_item(&self, index: u32) -> Option<String> {
+        let values = self.values(index);
+        let bytes: usize = values.iter().map(|(name, value)| name.len() + value.size()).sum();
+        let fields =
+            values.into_iter().map(|(name, value)| (name, abbreviated(value.text().unwrap_or("null"))));
+        (bytes > SMALL_VALUE_BYTES_MAX).then(|| object(fields))
+    }
+
+    fn values(&self, index: u32) -> Vec<(&str, &Sealed)> {
         let mut rest = index as usize;
         let mut fields = Vec::new();
         for (name, values) in self.0.iter().rev() {
             let size = values.len().max(1);
-            let value = values.get(rest % size).and_then(Sealed::text).unwrap_or("null");
-            fields.push(format!("{}:{value}", quoted(name)));
+            fields.extend(values.get(rest % size).map(|value| (&**name, value)));
             rest /= size;
         }
         fields.reverse();
-        format!("{{{}}}", fields.join(","))
+        fields
     }
+}
+
+/// The text of an item with long values shortened.
+pub(crate) fn abbreviated_item(item: &str) -> Option<String> {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(item).ok()?;
+    Some(object(fields.iter().map(|(name, value)| (name.as_str(), abbreviated(value.get())))))
+}
+
+/// A value, or a string with its beginning and its length. The text is stored in events, so it cannot be reworded.
+fn abbreviated(value: &str) -> Cow<'_, str> {
+    if value.len() <= SHOWN_VALUE_BYTES_MAX {
+        return value.into();
+    }
+    let beginning = value[..value.floor_char_boundary(SHOWN_VALUE_BYTES_MAX)].trim_start_matches('"');
+    quoted(&format!("{beginning}… ({} bytes)", value.len())).into()
+}
+
+fn object<'a>(fields: impl Iterator<Item = (&'a str, Cow<'a, str>)>) -> String {
+    let fields: Vec<String> = fields.map(|(name, value)| format!("{}:{value}", quoted(name))).collect();
+    format!("{{{}}}", fields.join(","))
 }

@@ -205,7 +205,9 @@ pub enum WorkflowRejection {
     #[error("the execution is not waiting for an approval")]
     NoApproval,
     /// The approver is a requester of the run.
-    #[error("a user who requested the run may not approve this step (not_requester)")]
+    #[error(
+        "a user who requested the run may not approve this step (not_requester); an API key counts as its creator"
+    )]
     OwnRequest,
     /// A step cannot be reopened on its own.
     #[error("a step of a workflow is retried with its run")]

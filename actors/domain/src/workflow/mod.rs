@@ -11,6 +11,7 @@ mod messages;
 mod plan;
 
 pub use definition::{Approval, Axis, Step, StepWork, When};
+pub(crate) use matrix::abbreviated_item;
 pub use matrix::{Matrix, MatrixError};
 pub use messages::{
     ApprovalDecision, ApprovalSubject, KeptStep, RecalledWorkflow, RetryFrom, WorkflowEvent,

@@ -19,7 +19,9 @@ use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
-use escapement_security::{ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, TokenError, bearer};
+use escapement_security::{
+    ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, TokenError, VerifiedToken, bearer,
+};
 use escapement_service::{AuditedAction, Service, ServiceError};
 use escapement_telemetry::CorrelationId;
 use governor::clock::Clock;
@@ -42,6 +44,10 @@ const TRACKED_CLIENTS_MAX: usize = 10_000;
 /// Minimum interval between this node's attempts to record the use of an API key, until the cluster confirms
 /// it.
 const KEY_USE_RECORD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Bytes of the groups in a session's token. Browsers store cookies of up to 4,096 bytes.
+#[cfg(feature = "oidc")]
+const SESSION_GROUPS_BYTES_MAX: usize = 1_500;
 
 /// The holder of a credential, and whether the use of its API key should be recorded.
 type Verified = Result<(Principal, bool), TokenError>;
@@ -104,6 +110,7 @@ impl Admission {
         requests_per_second: Option<NonZeroU32>,
         once: Option<OnceLink>,
     ) -> Self {
+        service.validate_in_background();
         Self {
             service: service.clone(),
             keys,
@@ -187,10 +194,13 @@ impl Admission {
         self.verify_on_shards_at(token, self.service.now()).await
     }
 
-    /// As [`Admission::check_again`]. An open request outlasts an outage of its credential's shard.
-    pub(crate) async fn check_again_on_shards(&self, token: &str) -> Result<(), TokenError> {
+    /// As [`Admission::check_again`]. An open request outlasts an outage of its credential's shard. It does not
+    /// outlast one of the `grants` with which it began.
+    pub(crate) async fn check_again_on_shards(&self, token: &str, grants: &[Role]) -> Result<(), TokenError> {
         let verified = self.verify_on_shards_at(token, self.service.now().plus(Keys::LEEWAY)).await;
-        verified.map_or(Ok(()), |verified| verified.map(drop))
+        let Ok(verified) = verified else { return Ok(()) };
+        let roles = verified?.0.roles;
+        if grants.iter().all(|grant| roles.contains(grant)) { Ok(()) } else { Err(TokenError::Revoked) }
     }
 
     async fn verify_on_shards_at(&self, token: &str, now: Timestamp) -> Result<Verified, ServiceError> {
@@ -238,16 +248,36 @@ impl Admission {
         Ok(())
     }
 
+    /// Whether a user whom an identity provider has authenticated has a role or a grant. Another shard's grants are unknown.
+    #[cfg(feature = "oidc")]
+    pub fn has_access(&self, user: &escapement_security::OidcUser, groups: &[String]) -> bool {
+        let grants = self.service.access_service().stored_grants(&user.tenant);
+        !user.roles.is_empty()
+            || grants.iter().any(|(_, stored)| stored.grant.is_for(&user.subject, groups))
+            || self.service.shard_service().directory().is_some()
+    }
+
     /// Mints a token for a user whom an identity provider has authenticated.
     #[cfg(feature = "oidc")]
     pub fn admit_oidc_user(
         &self,
         user: &escapement_security::OidcUser,
+        mut groups: Vec<String>,
         session: Duration,
         request: &HttpRequest,
     ) -> Result<String, Problem> {
         let escapement_security::OidcUser { subject, tenant, roles } = user;
-        let token = self.keys.mint(subject, tenant, roles, session, self.service.now());
+        // A user can be in more groups than a cookie holds, so those with grants come first.
+        let grants = self.service.access_service().stored_grants(tenant);
+        groups.sort_by_key(|group| {
+            !grants.iter().any(|(_, stored)| stored.grant.is_for("", std::slice::from_ref(group)))
+        });
+        let mut bytes = 0;
+        groups.retain(|group| {
+            bytes += group.len() + 3;
+            bytes <= SESSION_GROUPS_BYTES_MAX
+        });
+        let token = self.keys.mint_with_groups(subject, tenant, roles, &groups, session, self.service.now());
         let token = token.map_err(|error| Problem::forbidden(error.to_string()))?;
         self.admit_session(&token, SignIn::IdentityProvider, request)?;
         Ok(token)
@@ -302,13 +332,15 @@ impl Admission {
     /// recorded.
     fn verify(&self, token: &str, now: Timestamp) -> Verified {
         let Some(key) = ApiKeyText::read(token) else {
-            let (principal, name) = self.keys.verify_named(token, now)?;
-            self.service.access_service().check_not_revoked(&principal, name.as_deref())?;
+            let VerifiedToken { mut principal, id, groups, .. } = self.keys.verify_token(token, now)?;
+            self.service.access_service().check_not_revoked(&principal, id.as_deref())?;
+            self.service.access_service().add_grants(&mut principal, &groups, || self.roles());
             let is_reserved = is_reserved_tenant(&principal.tenant);
             return if is_reserved { Err(TokenError::NoTenant) } else { Ok((principal, false)) };
         };
-        let (principal, should_record) = self.service.access_service().holder_of(&key, &self.roles())?;
+        let (mut principal, should_record) = self.service.access_service().holder_of(&key, &self.roles())?;
         self.service.access_service().check_not_revoked(&principal, None)?;
+        self.service.access_service().add_grants(&mut principal, &[], || self.roles());
         Ok((principal, should_record))
     }
 

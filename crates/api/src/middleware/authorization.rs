@@ -136,7 +136,8 @@ async fn bearer(request: &HttpRequest, shared: &Data<Shared>) -> Result<(Princip
     let principal = shared.admission.identify(token, request).await?;
     shared.admission.count_request(&principal, request)?;
     request.extensions_mut().insert(principal.clone());
-    Ok((principal, Credential::new(shared, token)))
+    let credential = Credential::new(shared, token).held_by(&principal);
+    Ok((principal, credential))
 }
 
 async fn session(
@@ -164,7 +165,8 @@ async fn session(
         return Ok(None);
     }
     request.extensions_mut().insert(principal.clone());
-    Ok(Some((principal, Credential::new(shared, token))))
+    let credential = Credential::new(shared, token).held_by(&principal);
+    Ok(Some((principal, credential)))
 }
 
 /// Decides whether the caller may use the route with these path parameters.

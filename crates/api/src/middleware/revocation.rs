@@ -18,7 +18,7 @@ use actix_web::error::PayloadError;
 use actix_web::http::header::CONTENT_TYPE;
 use actix_web::web::{Bytes, Data};
 use actix_web::{Error, HttpMessage as _};
-use escapement_security::TokenError;
+use escapement_security::{Principal, Role, TokenError};
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 
@@ -32,11 +32,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Credential {
     shared: Data<Shared>,
     token: Rc<str>,
+    /// The grants that its holder had.
+    grants: Vec<Role>,
 }
 
 impl Credential {
     pub fn new(shared: &Data<Shared>, token: &str) -> Self {
-        Self { shared: shared.clone(), token: token.into() }
+        Self { shared: shared.clone(), token: token.into(), grants: Vec::new() }
+    }
+
+    /// Makes it end when its holder loses a grant.
+    pub(crate) fn held_by(self, principal: &Principal) -> Self {
+        Self {
+            grants: principal.roles.iter().filter(|role| matches!(role, Role::Granted(_))).cloned().collect(),
+            ..self
+        }
     }
 
     /// Checks that it is still valid.
@@ -48,7 +58,9 @@ impl Credential {
     async fn invalidated(self) -> TokenError {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if let Err(error) = Box::pin(self.shared.admission.check_again_on_shards(&self.token)).await {
+            if let Err(error) =
+                Box::pin(self.shared.admission.check_again_on_shards(&self.token, &self.grants)).await
+            {
                 return error;
             }
         }

@@ -22,7 +22,9 @@ pub(super) fn describe(operation: &mut Operation, access: Access) {
     let (permissions, sentence) = match requirement {
         // The document's top-level `security` already requires a token.
         Requirement::Nothing => return,
-        Requirement::Permission(permission) => (vec![permission], sentence(permission)),
+        Requirement::Permission(permission) | Requirement::OnTasks(permission) => {
+            (vec![permission], sentence(permission))
+        }
         Requirement::Either(first, second) => {
             (vec![first, second], format!("Requires {} or {}.", named(first), named(second)))
         }

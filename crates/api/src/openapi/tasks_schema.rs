@@ -10,13 +10,14 @@ const TASK: &str = "TaskDefinition";
 /// The schema name of a task that has `steps` instead of `action`.
 const WORKFLOW: &str = "TaskWithSteps";
 /// The top-level lists of settings, with the schema name of each one's request body.
-const SETTINGS: [(&str, &str); 6] = [
+const SETTINGS: [(&str, &str); 7] = [
     ("calendars", "CalendarDefinition"),
     ("pools", "PoolCapacity"),
     ("limits", "LimitCapacity"),
     ("notifications", "NotificationDefinition"),
     ("alerts", "AlertDefinition"),
     ("hooks", "HookDefinition"),
+    ("grants", "WantedGrant"),
 ];
 
 /// The schema: a file holds one task, a list of tasks, or lists under `tasks` and the keys of the settings.

@@ -1,5 +1,6 @@
-//! Commands on tokens, API keys, users and tenants.
+//! Commands on tokens, API keys, grants, users and tenants.
 
+pub(crate) mod grant;
 pub(crate) mod tenant;
 pub mod token;
 pub(crate) mod user;

@@ -98,11 +98,14 @@ pub enum TokenCommand {
 #[derive(Debug, Args)]
 pub(crate) struct RoleOptions {
     /// A built-in role to grant; can be repeated
-    #[arg(long = "role", value_name = "ROLE", required_unless_present = "custom", value_delimiter = ',', value_parser = parse_role, add = role_names())]
+    #[arg(long = "role", value_name = "ROLE", required_unless_present_any = ["custom", "no_role"], value_delimiter = ',', value_parser = parse_role, add = role_names())]
     built_in: Vec<Role>,
     /// A custom role from the cluster's configuration (`security.roles`)
     #[arg(long = "custom-role", value_name = "NAME", value_delimiter = ',')]
     custom: Vec<String>,
+    /// Give no role, so that only grants apply (`escapement access grant`)
+    #[arg(long, conflicts_with_all = ["built_in", "custom"])]
+    no_role: bool,
 }
 
 impl RoleOptions {
@@ -290,12 +293,15 @@ fn mint(
             Failure::caused_by(&error).advise(advice)
         })?;
     let keys = keys.trusting(trusted);
-    let token = keys.mint(subject, tenant, roles, ttl.time, system::now()).map_err(|error| match error {
-        MintError::Name(_) | MintError::ReservedSubject | MintError::TimeToLive => {
-            Failure::Usage(error.to_string())
-        }
-        other => Failure::caused_by(&other),
-    })?;
+    let token =
+        keys.mint_with_groups(subject, tenant, roles, &[], ttl.time, system::now()).map_err(|error| {
+            match error {
+                MintError::Name(_) | MintError::ReservedSubject | MintError::TimeToLive => {
+                    Failure::Usage(error.to_string())
+                }
+                other => Failure::caused_by(&other),
+            }
+        })?;
     match screen.output {
         Output::Table => screen.line(&token),
         Output::Json => screen.line(&json!({ "token": token }).to_string()),
@@ -344,7 +350,7 @@ mod tests {
         let key_file = directory.path().join("jwt.key");
         std::fs::write(&key_file, "0123456789abcdef0123456789abcdef\n").expect("written");
         let built_in = vec![Role::Admin, Role::ClusterAdmin, Role::Admin];
-        let roles = RoleOptions { built_in, custom: vec!["deployer".into()] }.distinct();
+        let roles = RoleOptions { no_role: false, built_in, custom: vec!["deployer".into()] }.distinct();
         let ttl = parse_ttl("1m").expect("a duration");
         let mut out = Vec::new();
         let zone = escapement_client::zone::Zone(chrono_tz::Tz::UTC);

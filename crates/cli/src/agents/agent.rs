@@ -18,8 +18,9 @@ use crate::arguments::listing::ListOptions;
 
 const TOKEN_EXAMPLES: &str = "Examples:
   escapement agent token --label role=web --expires 1h --uses 50
+  escapement agent token --name db-1
 
-The token is shown once. It fixes the tenant and the labels of the agents that join with it. An agent needs it only for its first start.";
+The token is shown once. It fixes the tenant and the labels of the agents that join with it. A name that another agent had, or that a task selects, needs a token with that name. An agent needs it only for its first start.";
 
 const LABEL_EXAMPLES: &str = "Examples:
   escapement agent label web-1 role=web zone=b
@@ -39,9 +40,12 @@ pub enum ManageCommand {
         /// How long the token is valid
         #[arg(long, value_name = "DURATION", default_value = "1h")]
         expires: String,
-        /// How many agents may join with it
-        #[arg(long, value_name = "COUNT", default_value = "1")]
-        uses: u32,
+        /// A name that they may have; can be repeated [default: any that no agent had and no task selects]
+        #[arg(long = "name", value_name = "NAME", value_delimiter = ',')]
+        names: Vec<String>,
+        /// How many agents may join with it [default: the number of names, or 1]
+        #[arg(long, value_name = "COUNT")]
+        uses: Option<u32>,
     },
     /// List the join tokens that are still valid
     Tokens(ListOptions),
@@ -92,8 +96,13 @@ impl ManageCommand {
     #[boxed(?Send)]
     pub async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Token { labels, expires, uses } => {
-                let body = json!({ "labels": BTreeMap::from_iter(labels), "expires": expires, "uses": uses });
+            Self::Token { labels, expires, names, uses } => {
+                let mut body =
+                    json!({ "labels": BTreeMap::from_iter(labels), "expires": expires, "uses": uses });
+                // Older nodes reject unknown fields.
+                if !names.is_empty() {
+                    body["names"] = json!(names);
+                }
                 let response =
                     client.execute(&Request::post(["api", "agent-tokens"]).body(body.to_string())).await?;
                 note("this token is shown once; pass it to `escapement agent run --join`");
@@ -217,13 +226,15 @@ fn token_table(tokens: &[JoinToken], zone: Zone) -> String {
         return "no join tokens; create one with `escapement agent token`\n".into();
     }
     let expires = format!("EXPIRES ({})", zone.name());
-    let mut table = Table::new(["ID", "USES LEFT", "LABELS", &expires]).narrowing(&[Narrow::Below("LABELS")]);
+    let mut table = Table::new(["ID", "USES LEFT", "LABELS", &expires, "NAMES"])
+        .narrowing(&[Narrow::Below("NAMES"), Narrow::Below("LABELS")]);
     for token in tokens {
         table.row([
             token.id.clone(),
             token.uses.to_string(),
             listed(&token.labels),
             short_time(&token.expires_at, zone),
+            if token.names.is_empty() { "-".into() } else { token.names.join(", ") },
         ]);
     }
     table.to_string()

@@ -168,6 +168,15 @@ impl DownloadOptions {
             )));
         }
         let target = self.to.join(path);
+        // The names come from a task's author. A link in the last position is replaced, not followed.
+        let folders = target.ancestors().skip(1).take_while(|folder| *folder != self.to);
+        if let Some(link) = folders.into_iter().find(|folder| folder.is_symlink()) {
+            let refused = Failure::stopped(format!(
+                "{} is a symbolic link, and a download never writes through one",
+                link.display()
+            ));
+            return Err(refused.advise("choose another directory with --to"));
+        }
         if !self.force && target.symlink_metadata().is_ok() {
             let exists = Failure::stopped(format!("{} already exists", target.display()));
             return Err(exists.advise("choose another directory with --to, or replace it with --force"));

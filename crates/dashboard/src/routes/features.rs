@@ -1,6 +1,6 @@
 //! The routes of workflows, approvals, artifacts, tests, hosts, incidents, monitors and timers.
 
-use escapement_api::access::session;
+use escapement_api::access::{session, session_on_tasks};
 use escapement_api::router::Entry;
 use escapement_security::Permission::{
     DrainAgents, ManageAgents, ManageTokens, OperateTasks, Read, ReadAgents,
@@ -10,15 +10,15 @@ use crate::monitor::{self, ping_url};
 use crate::{approvals, artifacts, hosts, incidents, run_steps, test_results, timers};
 
 pub(super) static PAGES: &[Entry] = &[
-    page!(GET "/tasks/{id}/tests", test_results::of_task, session(Read)),
-    page!(GET "/executions/{id}/tests", test_results::of_execution, session(Read)),
-    page!(GET "/executions/{id}/artifacts", artifacts::list, session(Read)),
-    page!(GET "/executions/{id}/artifacts/content", artifacts::download, session(Read)),
-    page!(POST "/executions/{id}/steps/{step}/retry", run_steps::retry_from, session(OperateTasks)),
-    page!(GET "/approvals", approvals::list, session(Read)),
-    page!(GET "/approvals/{id}", approvals::show, session(Read)),
-    page!(POST "/approvals/{id}/approve", approvals::approve, session(Read)),
-    page!(POST "/approvals/{id}/reject", approvals::reject, session(Read)),
+    page!(GET "/tasks/{id}/tests", test_results::of_task, session_on_tasks(Read)),
+    page!(GET "/executions/{id}/tests", test_results::of_execution, session_on_tasks(Read)),
+    page!(GET "/executions/{id}/artifacts", artifacts::list, session_on_tasks(Read)),
+    page!(GET "/executions/{id}/artifacts/content", artifacts::download, session_on_tasks(Read)),
+    page!(POST "/executions/{id}/steps/{step}/retry", run_steps::retry_from, session_on_tasks(OperateTasks)),
+    page!(GET "/approvals", approvals::list, session_on_tasks(Read)),
+    page!(GET "/approvals/{id}", approvals::show, session_on_tasks(Read)),
+    page!(POST "/approvals/{id}/approve", approvals::approve, session_on_tasks(Read)),
+    page!(POST "/approvals/{id}/reject", approvals::reject, session_on_tasks(Read)),
     page!(GET "/hosts", hosts::show, session(ReadAgents)),
     page!(POST "/hosts/{name}/drain", hosts::drain, session(DrainAgents)),
     page!(POST "/hosts/{name}/undrain", hosts::undrain, session(DrainAgents)),
@@ -29,17 +29,17 @@ pub(super) static PAGES: &[Entry] = &[
     page!(POST "/hosts/{name}/revoke", hosts::detail::revoke, session(ManageAgents)),
     page!(GET "/incidents", incidents::list, session(Read)),
     page!(POST "/incidents/{name}/{number}/acknowledge", incidents::acknowledge, session(OperateTasks)),
-    page!(GET "/monitors", monitor::list::show, session(Read)),
+    page!(GET "/monitors", monitor::list::show, session_on_tasks(Read)),
     page!(GET "/monitors/ping-key", ping_url::show, session(ManageTokens)),
     page!(GET "/monitors/ping-key/rotate", ping_url::confirm_rotation, session(ManageTokens)),
     page!(POST "/monitors/ping-key/rotate", ping_url::rotate, session(ManageTokens)),
-    page!(GET "/tasks/{id}/ping", ping_url::show, session(OperateTasks)),
-    page!(GET "/tasks/{id}/ping/rotate", ping_url::confirm_rotation, session(OperateTasks)),
-    page!(POST "/tasks/{id}/ping/rotate", ping_url::rotate, session(OperateTasks)),
-    page!(GET "/timers", timers::list, session(Read)),
-    page!(GET "/tasks/{id}/timers", timers::of_task, session(Read)),
-    page!(POST "/tasks/{id}/timers", timers::form::set, session(OperateTasks)),
-    page!(GET "/tasks/{id}/timers/new", timers::form::show, session(OperateTasks)),
-    page!(GET "/tasks/{id}/timers/cancel", timers::confirm_cancellation, session(OperateTasks)),
-    page!(POST "/tasks/{id}/timers/cancel", timers::cancel, session(OperateTasks)),
+    page!(GET "/tasks/{id}/ping", ping_url::show, session_on_tasks(OperateTasks)),
+    page!(GET "/tasks/{id}/ping/rotate", ping_url::confirm_rotation, session_on_tasks(OperateTasks)),
+    page!(POST "/tasks/{id}/ping/rotate", ping_url::rotate, session_on_tasks(OperateTasks)),
+    page!(GET "/timers", timers::list, session_on_tasks(Read)),
+    page!(GET "/tasks/{id}/timers", timers::of_task, session_on_tasks(Read)),
+    page!(POST "/tasks/{id}/timers", timers::form::set, session_on_tasks(OperateTasks)),
+    page!(GET "/tasks/{id}/timers/new", timers::form::show, session_on_tasks(OperateTasks)),
+    page!(GET "/tasks/{id}/timers/cancel", timers::confirm_cancellation, session_on_tasks(OperateTasks)),
+    page!(POST "/tasks/{id}/timers/cancel", timers::cancel, session_on_tasks(OperateTasks)),
 ];

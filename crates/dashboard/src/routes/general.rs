@@ -1,6 +1,6 @@
 //! The routes of sessions, assets, reports and the cluster.
 
-use escapement_api::access::{Access, Requirement, session};
+use escapement_api::access::{Access, Requirement, session, session_on_tasks};
 use escapement_api::router::Entry;
 use escapement_security::Permission::{Audit, AuditAllTenants, ManageCluster, Read};
 
@@ -23,9 +23,9 @@ pub(super) static PAGES: &[Entry] = &[
     #[cfg(feature = "oidc")]
     page!(GET "/sign-in/callback", provider_sign_in::finish, Access::PublicPage),
     page!(POST "/sign-out", session::sign_out, Access::PublicPage),
-    page!(GET "/live", live::live, session(Read)),
+    page!(GET "/live", live::live, session_on_tasks(Read)),
     page!(POST "/zone", zone::keep, Access::Session(Requirement::Nothing)),
-    page!(GET "/tasks/{id}/history", task_history::show, session(Read)),
+    page!(GET "/tasks/{id}/history", task_history::show, session_on_tasks(Read)),
     // Notifications that were already sent link to this address.
     page!(GET "/timeline", time_line::show, session(Read)),
     page!(GET "/timeline/week/csv", week::csv, session(Read)),

@@ -12,6 +12,7 @@ use crate::settings::alert_rules::AlertRules;
 use crate::settings::api_keys::ApiKeys;
 use crate::settings::calendars::Calendars;
 use crate::settings::gates::{Limits, Pools};
+use crate::settings::grants::Grants;
 use crate::settings::hooks::Hooks;
 use crate::settings::notifications::Notifications;
 use crate::settings::secrets::Secrets;
@@ -48,6 +49,13 @@ pub(super) static PAGES: &[Entry] = &[
     page!(POST "/settings/api-keys/new", settings::create::<ApiKeys>, session(ManageTokens)),
     page!(GET "/settings/api-keys/{name}/delete", settings::confirm_delete::<ApiKeys>, session(ManageTokens)),
     page!(POST "/settings/api-keys/{name}/delete", settings::delete::<ApiKeys>, session(ManageTokens)),
+    page!(GET "/settings/grants", settings::grants::list, session(ManageTokens)),
+    page!(GET "/settings/grants/new", settings::new::<Grants>, session(ManageTokens)),
+    page!(POST "/settings/grants/new", settings::create::<Grants>, session(ManageTokens)),
+    page!(GET "/settings/grants/{name}/edit", settings::edit::<Grants>, session(ManageTokens)),
+    page!(POST "/settings/grants/{name}/edit", settings::update::<Grants>, session(ManageTokens)),
+    page!(GET "/settings/grants/{name}/delete", settings::confirm_delete::<Grants>, session(ManageTokens)),
+    page!(POST "/settings/grants/{name}/delete", settings::delete::<Grants>, session(ManageTokens)),
     page!(GET "/settings/agent-tokens", settings::agent_tokens::list, session(ManageAgents)),
     page!(GET "/settings/agent-tokens/new", settings::new::<AgentTokens>, session(ManageAgents)),
     page!(POST "/settings/agent-tokens/new", settings::create::<AgentTokens>, session(ManageAgents)),

@@ -5,7 +5,7 @@ use escapement_responses::agents::JoinToken;
 use escapement_service::agents::input::join_token;
 use serde_json::{Value, json};
 
-use super::form::Control::{Labels, Number, Text};
+use super::form::Control::{Labels, Lines, Number, Text};
 use super::form::{Field, Section};
 use super::listing::{self, Cell, Row};
 use super::{Change, Kind, Outcome, Setting, parse};
@@ -28,9 +28,11 @@ impl Setting for AgentTokens {
         let fields = [
             Field::new(Labels, "labels", "Host labels")
                 .hint("One `name=value` per line, such as `role=web`."),
+            Field::new(Lines, "names", "Host names")
+                .hint("One per line. Needed for a name that another agent had, or that a task selects."),
             Field::new(Text, "expires", "Expires after").hint("At most `366d`. Default: `1h`."),
             Field::new(Number, "uses", "Number of hosts")
-                .hint("How many agents may join with it. Default: 1."),
+                .hint("How many agents may join with it. Default: the number of names, or 1."),
         ];
         vec![Section::new("Token", fields)]
     }
@@ -79,6 +81,8 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
             token.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let cells = vec![
             Cell::text("Host labels", labels.join(", ")).or("none"),
+            Cell::text("Host names", Vec::from_iter(token.names.iter().cloned()).join(", "))
+                .or("any new name"),
             Cell::text("Uses left", token.uses.to_string()),
             Cell::time("Expiry", Some(relative(token.expires_at))),
         ];

@@ -36,7 +36,7 @@ impl Setting for ApiKeys {
             Field::setting_name(),
             Field::new(Checkboxes, "roles", "Roles")
                 .choices(roles.iter().map(|role| (role.name(), role.name())))
-                .hint("At least one. You can grant only permissions that you have."),
+                .hint("You can give only permissions that you have. Without a role, only grants apply."),
             Field::new(Text, "expires_in", "Expires after")
                 .hint("Such as `90d`. If empty, it is valid until it is revoked."),
         ];
@@ -78,7 +78,7 @@ impl Setting for ApiKeys {
     }
 }
 
-fn custom_roles(visitor: &Visitor) -> CustomRoles {
+pub(super) fn custom_roles(visitor: &Visitor) -> CustomRoles {
     visitor.call.shared().map(|shared| shared.admission.roles()).unwrap_or_default()
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod api_keys;
 pub(crate) mod calendars;
 mod form;
 pub(crate) mod gates;
+pub(crate) mod grants;
 pub(crate) mod hooks;
 pub(crate) mod listing;
 pub(crate) mod notifications;

@@ -313,8 +313,8 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
             (None, Trigger::Manual) => Err("manual"),
             (None, _) => Err("none"),
         },
-        may_operate: visitor.may_operate(&task.owner),
-        may_delete: visitor.caller.may_change(&task.owner).is_ok(),
+        may_operate: visitor.may_operate(&task),
+        may_delete: visitor.caller.may_change_task(&task).is_ok(),
         id: task.id.to_string(),
         name: task.definition.name,
     })

@@ -68,7 +68,7 @@ fn page(
     entered: &TimerEntries,
     mut errors: Vec<ValidationError>,
 ) -> Page {
-    visitor.caller.may_operate(&task.owner)?;
+    visitor.caller.may_operate_task(task)?;
     let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
     // One input stands for both `in` and `at`, so the API's message about either may not fit.
     for error in errors.iter_mut().filter(|error| error.pointer == "/in" || error.pointer == "/at") {
@@ -166,7 +166,13 @@ pub(crate) async fn set(visitor: Visitor, form: Form<TimerEntries>) -> Page {
     let service = visitor.call.service.timer_service();
     let key = form.get("key").map_or("", String::as_str);
     let pending = service.timer(&visitor.caller, task.id, key).await?;
-    let body = request_body(&task, &form, pending.as_ref(), visitor.zone);
+    // Finding a value's type can match its patterns.
+    let (own_task, entered, zone) = (task.clone(), form.0.clone(), visitor.zone);
+    let body = visitor
+        .call
+        .service
+        .compute(&visitor.caller, move || request_body(&own_task, &entered, pending.as_ref(), zone))
+        .await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
     match service.set_timer(&visitor.caller, task.id, key, node).await {
         Ok((is_new, _)) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::{self as domain, BatchSize, HostSelector, Hosts};
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX};
+use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX};
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
@@ -172,6 +172,16 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
     if steps.is_empty() {
         let place = task.pointer_to("action");
         check_completion(&definition.action, definition.hosts.as_deref(), definition, &place, errors);
+    }
+    let names = definition.hosts.as_ref().map_or(0, |hosts| hosts.selector.names.len());
+    let heirs =
+        steps.iter().filter(|step| step.hosts.is_none() && definition.hosts_of(step).is_some()).count();
+    if names * heirs > INHERITED_HOST_NAMES_MAX {
+        let detail = format!(
+            "{names} names in each of {heirs} steps exceed the limit of {INHERITED_HOST_NAMES_MAX} in total; select the hosts \
+             with `match`"
+        );
+        errors.add(format!("{}/hosts/names", task.pointer), detail);
     }
     let all = format!("{}{}", task.pointer, steps_pointer(task.node));
     for step in steps {

@@ -2,42 +2,38 @@
 //!
 //! Any program can execute its input, so this recognises only the common shells, interpreters and wrappers.
 
+mod programs;
+mod reading;
+
 use std::collections::BTreeMap;
 
 use escapement_domain::task::action::{ContainerAction, ProcessAction};
 use escapement_executor::value_references;
 use escapement_formats::json::ValidationErrors;
 
-const SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh", "fish", "csh", "tcsh"];
-/// Their first operand is code or the name of a script. Version suffixes are ignored.
-const INTERPRETERS: [&str; 9] = ["python", "perl", "ruby", "node", "php", "lua", "pwsh", "awk", "gawk"];
-/// Their first operand is a program.
-const WRAPPERS: [&str; 14] = [
-    "env", "sudo", "doas", "nohup", "nice", "ionice", "timeout", "xargs", "setsid", "stdbuf", "time",
-    "busybox", "flock", "chroot",
-];
-/// Wrappers that take a path before the program.
-const WRAPPERS_WITH_PATH: [&str; 2] = ["flock", "chroot"];
-/// They join their operands into a command line for a shell.
-const COMMAND_LINE_RUNNERS: [&str; 5] = ["ssh", "su", "watch", "runuser", "script"];
-/// Variables that decide which code a program loads.
-const CODE_VARIABLES: [&str; 4] = ["PATH", "BASH_ENV", "LD_PRELOAD", "LD_LIBRARY_PATH"];
+use self::reading::Reading;
 
-const ADVICE: &str = "a value must not become a command or choose a program: pass it in `env`, such as \
-    `env: {NAME: \"{{parameters.name}}\"}`, and write \"$NAME\" in the command";
+/// Variables that decide which code a program loads, or give it options. A final `*` stands for any text.
+const CODE_VARIABLES: &str = "PATH LD_* DYLD_* GCONV_PATH BASH_ENV BASH_FUNC_* BASHOPTS SHELLOPTS PS4 ZDOTDIR SHELL \
+    PYTHONPATH PYTHONHOME PYTHONSTARTUP PYTHONINSPECT PYTHONWARNINGS PYTHONUSERBASE PERL5* PERLLIB RUBYOPT RUBYLIB \
+    NODE_OPTIONS NODE_PATH PHPRC PHP_INI_SCAN_DIR LUA_* AWKPATH AWKLIBPATH CLASSPATH JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS \
+    _JAVA_OPTIONS MAKEFLAGS GIT_SSH GIT_SSH_COMMAND";
+
+const ADVICE: &str = "a value must not become a command or an option, or choose a program: pass it in `env`, such as \
+    `env: {NAME: \"{{parameters.name}}\"}`, and write \"$NAME\" in the command. As an argument it may follow \
+    a script's name or `--`, but no option that Escapement does not know";
 
 /// Checks a process action; `pointer` leads to it.
 pub(super) fn check(action: &ProcessAction, pointer: &str, errors: &mut ValidationErrors) {
     let words: Vec<&str> = [&action.program].into_iter().chain(&action.args).map(String::as_str).collect();
-    let (code_words, reads_code) = code_words(&words);
-    if let Some(index) =
-        words[1..code_words].iter().position(|word| has_value(word) && !is_assignment(&words, word))
-    {
+    let reading = Reading::of(&words);
+    if let Some(index) = (1..words.len()).find(|at| !reading.is_data(*at) && has_value(words[*at])) {
         // `shell` is stored as these three words, so there may be no `args` to point to.
         let is_line = matches!(words[..], ["/bin/sh", "-c", _]);
-        errors.add(if is_line { pointer.to_owned() } else { format!("{pointer}/args/{index}") }, ADVICE);
+        errors
+            .add(if is_line { pointer.to_owned() } else { format!("{pointer}/args/{}", index - 1) }, ADVICE);
     }
-    if reads_code && action.stdin.as_deref().is_some_and(has_value) {
+    if reading.runs_input && action.stdin.as_deref().is_some_and(has_value) {
         errors.add(format!("{pointer}/stdin"), ADVICE);
     }
     check_variables(&action.env, pointer, errors);
@@ -46,10 +42,8 @@ pub(super) fn check(action: &ProcessAction, pointer: &str, errors: &mut Validati
 /// Checks a container action. The image's own entry point is unknown, so the first word counts as a program.
 pub(super) fn check_container(action: &ContainerAction, pointer: &str, errors: &mut ValidationErrors) {
     let words: Vec<&str> = action.entrypoint.iter().chain(&action.command).map(String::as_str).collect();
-    let (code, _) = code_words(&words);
-    if let Some(index) =
-        words.iter().take(code).position(|word| has_value(word) && !is_assignment(&words, word))
-    {
+    let reading = Reading::of(&words);
+    if let Some(index) = (0..words.len()).find(|at| !reading.is_data(*at) && has_value(words[*at])) {
         let place = match index.checked_sub(action.entrypoint.len()) {
             Some(index) => format!("{pointer}/command/{index}"),
             None => format!("{pointer}/entrypoint/{index}"),
@@ -60,95 +54,20 @@ pub(super) fn check_container(action: &ContainerAction, pointer: &str, errors: &
 }
 
 fn check_variables(env: &BTreeMap<String, String>, pointer: &str, errors: &mut ValidationErrors) {
-    for name in CODE_VARIABLES {
-        if env.get(name).is_some_and(|text| has_value(text)) {
-            errors.add(
-                format!("{pointer}/env/{name}"),
-                format!("a value cannot choose programs through `{name}`"),
-            );
-        }
+    for (name, _) in env.iter().filter(|(name, text)| is_code_variable(name) && has_value(text)) {
+        errors
+            .add(format!("{pointer}/env/{name}"), format!("a value cannot choose programs through `{name}`"));
     }
+}
+
+fn is_code_variable(name: &str) -> bool {
+    CODE_VARIABLES
+        .split(' ')
+        .any(|known| known.strip_suffix('*').map_or(known == name, |prefix| name.starts_with(prefix)))
 }
 
 fn has_value(text: &str) -> bool {
     !value_references(text).is_empty()
-}
-
-/// Whether a word is one of the variables at the start of `env NAME=VALUE … PROGRAM`.
-fn is_assignment(words: &[&str], word: &str) -> bool {
-    let assigns = |word: &&&str| {
-        word.split_once('=').is_some_and(|(name, _)| {
-            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-                && !CODE_VARIABLES.contains(&name)
-        })
-    };
-    name_of(words[0]) == "env" && words[1..].iter().take_while(assigns).any(|own| std::ptr::eq(*own, word))
-}
-
-/// A program's name without its directory and version.
-fn name_of(path: &str) -> &str {
-    let name = path.rsplit('/').next().unwrap_or(path);
-    name.trim_end_matches(|character: char| character.is_ascii_digit() || character == '.')
-}
-
-/// Returns how many words at the start of a command decide which code runs, and whether code is read from
-/// standard input.
-fn code_words(words: &[&str]) -> (usize, bool) {
-    let mut program = 0;
-    while program < words.len() && WRAPPERS.contains(&name_of(words[program])) {
-        let takes_path = WRAPPERS_WITH_PATH.contains(&name_of(words[program]));
-        program = first_operand(words, program, |word| {
-            word.contains('=') || word.starts_with(|character: char| character.is_ascii_digit())
-        });
-        if takes_path && program < words.len() {
-            program = first_operand(words, program, |_| false);
-        }
-    }
-    let name = words.get(program).map_or("", |word| name_of(word));
-    let (last, reads_code) = if COMMAND_LINE_RUNNERS.contains(&name) {
-        (words.len(), false)
-    } else if SHELLS.contains(&name) || INTERPRETERS.contains(&name) {
-        let operand = first_operand(words, program, |_| false);
-        let reads_input = |word: &&str| *word == "-" || (SHELLS.contains(&name) && has_flag(word, 's'));
-        let is_input = |word: &&str| *word == "/dev/stdin";
-        (operand, words.get(operand).is_none_or(is_input) || words[program..operand].iter().any(reads_input))
-    } else {
-        (program, false)
-    };
-    // Programs such as `docker run` and `kubectl exec` have a shell among their arguments.
-    let inner_shells =
-        (0..words.len()).filter(|at| SHELLS.contains(&name_of(words[*at]))).filter_map(|shell| {
-            let operand = first_operand(words, shell, |_| false);
-            words[shell..operand].iter().any(|word| has_flag(word, 'c')).then_some(operand)
-        });
-    ((inner_shells.fold(last, usize::max) + 1).min(words.len()), reads_code)
-}
-
-/// The position of the first word after `program` that is not an option, an option's argument or `skipped`.
-fn first_operand(words: &[&str], program: usize, skipped: impl Fn(&str) -> bool) -> usize {
-    let name = name_of(words[program]);
-    let takes_argument = |option: &str| match name {
-        "sudo" | "doas" | "env" => matches!(option, "-u" | "-g" | "-C" | "-D" | "--user"),
-        "timeout" => matches!(option, "-s" | "--signal"),
-        "xargs" => option == "-I",
-        "python" => matches!(option, "-W" | "-X"),
-        "awk" | "gawk" => matches!(option, "-F" | "-v"),
-        _ => SHELLS.contains(&name) && option.ends_with(['o', 'O']),
-    };
-    let mut at = program + 1;
-    while let Some(word) = words.get(at) {
-        if word.starts_with(['-', '+']) {
-            at += usize::from(takes_argument(word));
-        } else if !skipped(word) {
-            return at;
-        }
-        at += 1;
-    }
-    words.len()
-}
-
-fn has_flag(word: &str, flag: char) -> bool {
-    word.strip_prefix('-').is_some_and(|flags| !flags.starts_with('-') && flags.contains(flag))
 }
 
 #[cfg(test)]
@@ -179,10 +98,54 @@ mod tests {
             "/usr/bin/docker run image sh -ec V",
             "/usr/bin/ssh host ls V",
             "/usr/bin/flock -w 5 /run/lock -c x=V",
+            "/usr/bin/perl -I lib -e V",
+            "/usr/bin/perl -e code V",
+            "/usr/bin/perl -ne print -- V",
+            "/bin/bash --rcfile file -c V",
+            "/bin/bash -oc pipefail V",
+            "/bin/bash +x -c -- V",
+            "/bin/bash --an-option-of-next-year word word V",
+            "/usr/bin/env --chdir /srv V",
+            "/usr/bin/env --chdir /srv sh -c V",
+            "/usr/bin/env --split=sh -- V",
+            "/usr/bin/env -S sh V",
+            "/usr/bin/env NODE_OPTIONS=V node main.js",
+            "/usr/bin/sudo -s ls V",
+            "/usr/bin/timeout -k 5s 1m V",
+            "/usr/bin/nice -n 5 taskset -c 0 ruby -r json -e V",
+            "/usr/bin/node -e code V",
+            "/usr/bin/node --test a.js V",
+            "/usr/bin/python3 -m timeit V",
+            "/usr/bin/python3 -m V",
+            "/usr/bin/awk -f script V",
+            "/usr/bin/pwsh -Command echo V",
+            "/usr/bin/sed s/a/b/ V",
+            "/usr/bin/make deploy TARGET=V",
+            "/usr/bin/docker run --rm image V",
+            "/usr/bin/docker run --entrypoint sh image -x script V",
+            "/usr/bin/kubectl exec pod -- V",
+            "/usr/bin/find /srv -exec ls {} ; -exec V ;",
+            "/usr/bin/find /srv V",
+            "/usr/bin/find V -name a",
+            "/usr/bin/git -c V status",
+            "/srv/wrapper --quiet python3 -c V",
+            "/usr/bin/uv run python V",
         ] {
             assert!(is_refused(command, None), "{command}");
         }
-        assert!(is_refused("/bin/bash", Some("echo V")) && is_refused("/bin/sh -s one", Some("echo V")));
+        for command in [
+            "/bin/bash",
+            "/bin/sh -s one",
+            "/bin/bash --rcfile file",
+            "/usr/bin/perl -I lib",
+            "/usr/bin/python3 -i script.py",
+            "/usr/bin/awk -f /dev/stdin",
+            "/usr/bin/xargs sh -c",
+            "/usr/bin/ssh -p 22 host",
+            "/usr/bin/ssh host sudo bash",
+        ] {
+            assert!(is_refused(command, Some("echo V")), "{command}");
+        }
     }
 
     #[test]
@@ -193,6 +156,24 @@ mod tests {
             "/usr/bin/env A=V ls V",
             "/usr/bin/flock /run/lock /srv/dump V",
             "/bin/python3 -m pytest V",
+            "/bin/python3 -uc code V",
+            "/bin/bash -euo pipefail script.sh V",
+            "/usr/bin/env --chdir /srv ./dump V",
+            "/usr/bin/sudo -u bob timeout -k 5s 1m /srv/dump --to V",
+            "/usr/bin/perl -Ilib -e code -- V",
+            "/usr/bin/perl -lne print",
+            "/usr/bin/node --max-old-space-size=512 main.js V",
+            "/usr/bin/java -Xmx1g -jar app.jar V",
+            "/usr/bin/docker run --rm -e A=V image",
+            "/usr/bin/docker exec db pg_dump V",
+            "/usr/bin/docker restart V",
+            "/usr/bin/find /srv -name V -exec ls {} ;",
+            "/usr/bin/find /srv/V -exec cp {} /backup/V ;",
+            "/usr/bin/git -C /srv checkout V",
+            "/usr/bin/xargs -0 rm --",
+            "/usr/bin/ssh host tee file",
+            "/usr/bin/sed s/a/b/",
+            "/srv/build --language python --version V",
         ] {
             assert!(!is_refused(command, Some("V")), "{command}");
         }

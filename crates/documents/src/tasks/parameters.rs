@@ -8,7 +8,7 @@ use escapement_domain::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POIN
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::Trigger;
-use escapement_executor::{ParameterSchema, count_patterns};
+use escapement_executor::{ParameterSchema, check_schema_cost, count_patterns};
 use escapement_formats::json::{
     Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
 };
@@ -73,7 +73,8 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<B
                 .add(&field.pointer, format!("a task's parameters may have at most {PATTERNS_MAX} patterns"));
             break;
         }
-        match ParameterSchema::compile(&parameter.schema) {
+        let compiled = ParameterSchema::compile(&parameter.schema);
+        match compiled.and_then(|schema| check_schema_cost(&parameter.schema).map(|()| schema)) {
             Ok(schema) => {
                 if let Some(Err(error)) = parameter.default.as_deref().map(|default| schema.check(default)) {
                     errors.add(format!("{}/default{}", field.pointer, error.pointer), error.detail);

@@ -20,6 +20,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::Launch;
+use super::collectable::{Collectable, changed_at};
 use crate::process::{ArtifactPattern, Positions};
 use crate::user::RunAs;
 
@@ -34,6 +35,8 @@ pub(crate) struct Wanted {
     pub(crate) artifacts: Vec<String>,
     pub(crate) junit: Option<String>,
     pub(crate) bytes_max: u64,
+    /// Whether the host allows a shell, with which a task could read any file itself.
+    pub(crate) is_shell_allowed: bool,
 }
 
 /// A line that the guardian sends after its final [`GuardianMessage`](super::GuardianMessage).
@@ -70,10 +73,6 @@ fn as_user<T>(run_as: Option<RunAs>, work: impl FnOnce() -> io::Result<T>) -> io
     outcome
 }
 
-fn changed_at(found: &std::fs::Metadata) -> (i64, i64) {
-    (found.ctime(), found.ctime_nsec())
-}
-
 impl WorkingDirectory {
     pub(super) fn open(launch: &Launch) -> Self {
         let temporary = Launch::working_directory(&launch.directory);
@@ -91,10 +90,13 @@ impl WorkingDirectory {
     ///
     /// # Errors
     /// The node is gone, or a file failed after a part of it was sent. The node sees the stream end early.
-    pub(super) fn send(self, wanted: &Wanted, run_as: Option<RunAs>, node: &mut dyn Write) -> io::Result<()> {
-        match self.directory {
-            Ok(root) => as_user(run_as, || {
-                let mut collector = Collector::new(&root, wanted, self.started_at, node);
+    pub(super) fn send(self, launch: &Launch, wanted: &Wanted, node: &mut dyn Write) -> io::Result<()> {
+        match self
+            .directory
+            .and_then(|root| Ok((Collectable::of(launch, wanted, &root, self.started_at)?, root)))
+        {
+            Ok((rules, root)) => as_user(launch.run_as, || {
+                let mut collector = Collector::new(&root, wanted, rules, node);
                 // Reports come first, so that they are kept even if other files exceed a limit.
                 let patterns = wanted.junit.iter().map(|text| (text, true));
                 let mut patterns = patterns.chain(wanted.artifacts.iter().map(|text| (text, false)));
@@ -105,7 +107,7 @@ impl WorkingDirectory {
                 }
             })?,
             Err(error) => {
-                send(node, &Collected::Error(format!("cannot open the working directory: {error}")))?
+                send(node, &Collected::Error(format!("cannot collect from the working directory: {error}")))?
             }
         }
         send(node, &Collected::End)
@@ -135,12 +137,14 @@ struct Search {
     pattern: ArtifactPattern,
     junit: bool,
     has_match: bool,
+    /// How many matches the attempt did not write, and the first of them.
+    foreign: Option<(usize, String)>,
 }
 
 struct Collector<'a> {
     root: &'a OwnedFd,
     bytes_max: u64,
-    started_at: (i64, i64),
+    rules: Collectable,
     node: &'a mut dyn Write,
     sent: BTreeSet<String>,
     sent_bytes: u64,
@@ -187,11 +191,11 @@ fn count_links(directory: &OwnedFd, depth: usize, budget: &mut usize, links: &mu
 }
 
 impl<'a> Collector<'a> {
-    fn new(root: &'a OwnedFd, wanted: &Wanted, started_at: (i64, i64), node: &'a mut dyn Write) -> Self {
+    fn new(root: &'a OwnedFd, wanted: &Wanted, rules: Collectable, node: &'a mut dyn Write) -> Self {
         Self {
             root,
             bytes_max: wanted.bytes_max,
-            started_at,
+            rules,
             node,
             sent: BTreeSet::new(),
             sent_bytes: 0,
@@ -206,10 +210,18 @@ impl<'a> Collector<'a> {
         let pattern =
             ArtifactPattern::new(text).map_err(|error| Abort::Limit(format!("`{text}`: {error}")))?;
         let start = pattern.start();
-        let mut search = Search { pattern, junit, has_match: false };
+        let mut search = Search { pattern, junit, has_match: false, foreign: None };
         self.search(self.root, "", &start, &mut search)?;
         if !search.has_match {
             send(self.node, &Collected::Notice(format!("warning: `{text}` in {field} matches no file")))?;
+        }
+        if let Some((count, first)) = search.foreign {
+            let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+            let notice = format!(
+                "warning: skipped `{first}`{others}: not written by this attempt; to keep such files, list the directory in \
+                 execution.artifact_directories of this host"
+            );
+            send(self.node, &Collected::Notice(notice))?;
         }
         Ok(())
     }
@@ -255,6 +267,13 @@ impl<'a> Collector<'a> {
             let path = format!("{prefix}{text}");
             let is_match = search.pattern.is_match(&next);
             let found = statat(directory, &*name, AtFlags::SYMLINK_NOFOLLOW);
+            if found.as_ref().is_ok_and(|found| self.rules.is_private(found.st_dev, found.st_ino)) {
+                if is_match || is_named {
+                    search.has_match = true;
+                    self.skip(&path, false, "the host's own keys, configuration and data are never kept")?;
+                }
+                continue;
+            }
             match found.map(|found| FileType::from_raw_mode(found.st_mode)) {
                 Err(Errno::NOENT) => {}
                 Err(error) => self.skip(&path, is_match, error)?,
@@ -276,7 +295,7 @@ impl<'a> Collector<'a> {
                 },
                 Ok(FileType::RegularFile) => {
                     search.has_match = true;
-                    self.keep(directory, &name, path, search.junit)?;
+                    self.keep(directory, &name, path, search)?;
                 }
                 Ok(_) => self.skip(&path, false, "it is not a regular file")?,
             }
@@ -284,7 +303,14 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    fn keep(&mut self, directory: &OwnedFd, name: &CStr, path: String, junit: bool) -> Result<(), Abort> {
+    fn keep(
+        &mut self,
+        directory: &OwnedFd,
+        name: &CStr,
+        path: String,
+        search: &mut Search,
+    ) -> Result<(), Abort> {
+        let junit = search.junit;
         if self.sent.contains(&path) {
             return Ok(());
         }
@@ -296,12 +322,16 @@ impl<'a> Collector<'a> {
         };
         let found = file.metadata()?;
         let bytes = found.len();
-        if !found.is_file() {
-            return self.skip(&path, false, "it is not a regular file");
+        if !found.is_file() || self.rules.is_private(found.dev(), found.ino()) {
+            return self.skip(&path, false, "it was replaced while it was collected");
         }
         // In a persistent directory, the report of an earlier run would pass for this one's.
-        if junit && changed_at(&found) < self.started_at {
+        if junit && self.rules.is_older_than_attempt(&found) {
             return self.skip(&path, false, "the test report is older than this attempt");
+        }
+        if self.rules.is_foreign(&found) {
+            search.foreign.get_or_insert((0, path)).0 += 1;
+            return Ok(());
         }
         if found.nlink() > 1 && self.links_inside(&found) < found.nlink() {
             return self.skip(

@@ -55,7 +55,7 @@ pub(super) fn guard(mut node: &UnixStream) {
     // Sending fails only if the node is gone, and the node reports anything that cannot be removed.
     if let Some((wanted, directory)) = collection.filter(|_| last.is_exit()) {
         let _ = close_output();
-        let _ = send_message(node, &last).and_then(|()| directory.send(wanted, launch.run_as, &mut node));
+        let _ = send_message(node, &last).and_then(|()| directory.send(&launch, wanted, &mut node));
         // The node need not wait for the removal to find out that a file broke off.
         let _ = node.shutdown(Shutdown::Write);
         let _ = remove_directory(&launch.directory);

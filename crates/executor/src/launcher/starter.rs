@@ -13,6 +13,7 @@ use rustix::io::Errno;
 use rustix::process::{self, Pid, Resource, Rlimit, Signal};
 
 use super::group::Group;
+use super::sandbox::Confinement;
 use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, Limits, send_message};
 use crate::user::RunAs;
 
@@ -44,7 +45,9 @@ pub(super) fn spawn(launch: &Launch, group: Option<&Group>, node: &UnixStream) -
     };
     // Frees a descriptor below the program's limit on open files.
     let _ = nix::unistd::close(io::stdin().as_raw_fd());
-    let reason = format!("cannot start {}: {error}", launch.program);
+    let is_confined = launch.files.sandbox.is_some() && error.kind() == io::ErrorKind::PermissionDenied;
+    let advice = if is_confined { "; execution.sandbox must list its interpreter and libraries" } else { "" };
+    let reason = format!("cannot start {}: {error}{advice}", launch.program);
     // Without this file, the guardian treats the exit status as the program's own.
     let _ = std::fs::write(Launch::start_error_file(&launch.directory), reason);
     std::process::exit(EXIT_NOT_STARTED)
@@ -58,8 +61,10 @@ fn detach(input: &OwnedFd, node: &UnixStream) -> io::Result<()> {
     send_message(node, &GuardianMessage::Started(process::getpid().as_raw_nonzero().get()))
 }
 
-/// Applies the program's user, directory and limits, and ties its life to the guardian's.
+/// Applies the program's user, directory, limits and sandbox, and ties its life to the guardian's.
 fn confine(launch: &Launch, group: Option<&Group>, guardian: Pid) -> io::Result<()> {
+    let sandbox =
+        launch.files.sandbox.as_ref().map(|sandbox| Confinement::prepare(launch, sandbox)).transpose()?;
     assume(launch, group)?;
     process::set_parent_process_death_signal(Some(Signal::KILL))?;
     // The guardian may have died before the parent-death signal was set.
@@ -70,6 +75,7 @@ fn confine(launch: &Launch, group: Option<&Group>, guardian: Pid) -> io::Result<
     enter(launch.chosen_directory.as_deref().unwrap_or(Path::new(".")))?;
     // The fork server disables transparent huge pages. Programs must not inherit that.
     let _ = nix::sys::prctl::set_thp_disable(false);
+    sandbox.map_or(Ok(()), Confinement::enter)?;
     set_limits(launch.limits)
 }
 

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
+use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_formats::json::{ValidationError, escaped, shown, suggestion};
 use parking_lot::Mutex;
 use regex::RegexBuilder;
+use regex_syntax::hir::{Hir, HirKind, Look};
 use serde_json::Value;
 
 /// How deep schemas may be nested.
@@ -19,6 +21,10 @@ const SUBSCHEMAS_MAX: usize = 64;
 const PATTERN_BYTES_MAX: usize = 256;
 /// The size of a compiled pattern, to which the time per matched byte is proportional.
 const COMPILED_PATTERN_BYTES_MAX: usize = 512 * 1024;
+/// The steps that a schema may take for each byte of a value, in the worst case.
+const COST_MAX: usize = 1_000;
+/// The cost of applying one schema. The shortest value in a list has two bytes.
+const SUBSCHEMA_COST: usize = 4;
 /// Messages can quote a value or a long `enum`.
 const MESSAGE_BYTES_MAX: usize = 512;
 /// The cache of compiled schemas is emptied when it has this many.
@@ -155,6 +161,55 @@ pub fn count_patterns(schema: &str) -> usize {
     count
 }
 
+/// Refuses a valid schema that could take too long for a value. Only saving checks this, so stored tasks keep running.
+///
+/// # Errors
+/// The schema's cost, and how to lower it.
+pub fn check_schema_cost(schema: &str) -> Result<(), ValidationError> {
+    let mut cost: usize = 0;
+    visit(&parse(schema)?, "", 0, &mut |subschema, pointer| {
+        // Only a nested schema is applied many times to one value.
+        let compared = subschema["enum"].as_array().filter(|_| !pointer.is_empty()).map_or(0, Vec::len);
+        cost = cost.saturating_add(SUBSCHEMA_COST + compared / 4);
+        for (keyword, pattern) in patterns(subschema) {
+            cost = cost.saturating_add(pattern_cost(pattern, pointer.is_empty() && keyword == "pattern"));
+        }
+        Ok(())
+    })?;
+    if cost <= COST_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "the schema is too costly to check: it takes {cost} steps for each byte, and at most {COST_MAX} are allowed; use \
+         `minLength` and `maxLength` instead of large repetition counts, or fewer patterns"
+    );
+    Err(error("", detail))
+}
+
+/// Without backtracking, each byte advances at most every position of a pattern.
+fn pattern_cost(pattern: &str, is_matched_once: bool) -> usize {
+    let Ok(parsed) = regex_syntax::parse(&with_ascii_classes(pattern)) else { return 0 };
+    let is_anchored = parsed.properties().look_set_prefix().contains(Look::Start);
+    let bytes_read = parsed.properties().maximum_len().filter(|_| is_anchored && is_matched_once);
+    let bytes_read = bytes_read.unwrap_or(usize::MAX).min(PARAMETER_VALUES_BYTES_MAX);
+    positions(&parsed).saturating_mul(bytes_read) / PARAMETER_VALUES_BYTES_MAX
+}
+
+/// The characters and classes in a pattern, with its repetitions written out.
+fn positions(pattern: &Hir) -> usize {
+    match pattern.kind() {
+        HirKind::Empty | HirKind::Look(_) | HirKind::Class(_) => 1,
+        HirKind::Literal(literal) => literal.0.len(),
+        HirKind::Capture(group) => positions(&group.sub),
+        HirKind::Repetition(repeated) => {
+            positions(&repeated.sub).saturating_mul(repeated.max.unwrap_or(repeated.min).max(1) as usize)
+        }
+        HirKind::Concat(parts) | HirKind::Alternation(parts) => {
+            parts.iter().map(positions).fold(0, usize::saturating_add)
+        }
+    }
+}
+
 fn parse(text: &str) -> Result<Value, ValidationError> {
     serde_json::from_str(text).map_err(|cause| error("", format!("cannot be validated: {cause}")))
 }
@@ -252,11 +307,8 @@ fn patterns(schema: &Value) -> impl Iterator<Item = (&'static str, &str)> {
     schema["pattern"].as_str().map(|pattern| ("pattern", pattern)).into_iter().chain(of_names)
 }
 
-fn check_pattern(pattern: &str) -> Result<(), String> {
-    if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(format!("a pattern may have at most {PATTERN_BYTES_MAX} bytes, got {}", pattern.len()));
-    }
-    // In JSON Schema these classes are ASCII, and so much smaller than the `regex` crate's.
+/// In JSON Schema these classes are ASCII, and so much smaller than the `regex` crate's.
+fn with_ascii_classes(pattern: &str) -> String {
     let mut ascii = String::new();
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
@@ -268,7 +320,14 @@ fn check_pattern(pattern: &str) -> Result<(), String> {
             escape => ascii.extend([character].into_iter().chain(escape)),
         }
     }
-    match RegexBuilder::new(&ascii).size_limit(COMPILED_PATTERN_BYTES_MAX).build() {
+    ascii
+}
+
+fn check_pattern(pattern: &str) -> Result<(), String> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(format!("a pattern may have at most {PATTERN_BYTES_MAX} bytes, got {}", pattern.len()));
+    }
+    match RegexBuilder::new(&with_ascii_classes(pattern)).size_limit(COMPILED_PATTERN_BYTES_MAX).build() {
         Ok(_) => Ok(()),
         Err(regex::Error::CompiledTooBig(_)) => {
             Err("the pattern is too complex: use `maxLength` instead of large repetition counts".into())
@@ -305,6 +364,16 @@ mod tests {
             let found = shown_error(&compiled.check(value).expect_err(value));
             assert!(found.starts_with(expected), "{found}");
         }
+    }
+
+    #[test]
+    fn the_cost_of_a_schema_is_that_of_its_slowest_value() {
+        let is_allowed = |schema: Value| check_schema_cost(&schema.to_string()).is_ok();
+        assert!(!is_allowed(json!({ "pattern": "[ab]*a[ab]{5000}[^ab]" })));
+        assert!(!is_allowed(json!({ "allOf": vec![json!({ "pattern": "[ab]*a[ab]{50}[^ab]" }); 32] })));
+        assert!(!is_allowed(json!({ "items": { "pattern": r"^\w{1,4000}$" } })));
+        assert!(is_allowed(json!({ "pattern": r"^\w{1,4000}$" })), "it reads at most 4,000 bytes");
+        assert!(is_allowed(json!({ "items": { "pattern": r"^[a-z0-9.-]{1,253}(:\d{1,5})?$" } })));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::ProcessAction;
 use escapement_telemetry::traceparent;
 
+use super::super::file_rules::{Sandbox, is_within};
 use super::super::launcher::Launch;
 use super::super::user::UserAccount;
 
@@ -23,11 +24,15 @@ pub(super) fn environment(
     action: &ProcessAction,
     account: &UserAccount,
     directory: &Path,
+    sandbox: Option<&Sandbox>,
 ) -> BTreeMap<String, String> {
     let mut environment = action.env.clone();
     environment.retain(|name, _| !name.starts_with("ESCAPEMENT_"));
-    // Without a home directory, `HOME` is the working directory.
-    let home = account.home.clone().filter(|home| home.is_dir());
+    // Without a home directory that it can use, `HOME` is the working directory.
+    let is_visible = |home: &PathBuf| {
+        sandbox.is_none_or(|sandbox| home.canonicalize().is_ok_and(|home| is_within(&home, sandbox.paths())))
+    };
+    let home = account.home.clone().filter(|home| home.is_dir()).filter(is_visible);
     let defaults = [
         ("PATH", PATH.to_owned()),
         ("SHELL", SHELL.to_owned()),
@@ -35,7 +40,7 @@ pub(super) fn environment(
         ("USER", account.name.clone()),
         ("LOGNAME", account.name.clone()),
     ];
-    for (name, value) in defaults {
+    for (name, value) in defaults.into_iter().chain(sandbox.map(|_| ("TMPDIR", text(directory)))) {
         environment.entry(name.into()).or_insert(value);
     }
     environment.extend(own_variables(order, directory));

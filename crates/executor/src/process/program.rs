@@ -40,6 +40,7 @@ impl<'a> Program<'a> {
         let (work, identity) = match &order.action {
             Action::Process(action) => {
                 rules.policy.check(&action.program)?;
+                rules.enforceable.clone()?;
                 action.env.keys().try_for_each(|name| rules.env_deny.check(name))?;
                 (Work::Process(action), rules.identities.of(&order.tenant, action.user.as_deref())?)
             }
@@ -67,6 +68,7 @@ impl<'a> Program<'a> {
             artifacts: artifacts.clone(),
             junit: junit.clone(),
             bytes_max,
+            is_shell_allowed: self.rules.policy.allows_shell(),
         })
     }
 
@@ -87,11 +89,18 @@ impl<'a> Program<'a> {
             chosen_directory: None,
             last_resort_ms: millis(last_resort),
             wanted: self.wanted(),
+            files: self.rules.files.clone(),
             container: None,
         };
         match &self.work {
             Work::Process(action) => {
-                launch.env = environment(self.order, action, &self.identity.account, self.directory);
+                launch.env = environment(
+                    self.order,
+                    action,
+                    &self.identity.account,
+                    self.directory,
+                    launch.files.sandbox.as_ref(),
+                );
                 launch.chosen_directory = chosen_directory(action, &launch.env);
                 launch.program.clone_from(&action.program);
                 launch.args.clone_from(&action.args);

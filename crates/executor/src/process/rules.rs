@@ -7,7 +7,7 @@ use std::path::Path;
 use escapement_domain::task::action::ProcessLimits;
 
 use crate::users::Identities;
-use crate::{ContainerRules, EnvDeny, ExecutorError, ProcessPolicy, ProcessRules};
+use crate::{ContainerRules, EnvDeny, ExecutorError, FileRules, ProcessPolicy, ProcessRules};
 
 /// See the [module](self).
 pub(crate) struct ResolvedRules {
@@ -16,6 +16,9 @@ pub(crate) struct ResolvedRules {
     pub(super) identities: Identities,
     pub(super) artifact_bytes: u64,
     pub(super) containers: ContainerRules,
+    pub(super) files: FileRules,
+    /// Whether this machine can enforce the sandbox.
+    pub(super) enforceable: Result<(), String>,
     output_bytes: usize,
     output_bytes_max: usize,
 }
@@ -31,14 +34,33 @@ impl ResolvedRules {
             output_bytes_max,
             artifact_bytes,
             containers,
+            mut files,
         } = rules;
+        // A guardian has another working directory. `work` holds the files of other attempts.
+        files.private = files
+            .private
+            .iter()
+            .filter_map(|path| std::path::absolute(path).ok())
+            .chain([work.to_owned()])
+            .collect();
+        let enforceable = files.check_enforceable();
         if !users.is_node() {
             // Users can reach their own directory, but not list the others.
             let opened = std::fs::set_permissions(work, Permissions::from_mode(0o711));
             opened.map_err(|source| ExecutorError::Work { path: work.to_owned(), source })?;
         }
         let identities = Identities::find(&users, work)?;
-        Ok(Self { policy, env_deny, identities, artifact_bytes, containers, output_bytes, output_bytes_max })
+        Ok(Self {
+            policy,
+            env_deny,
+            identities,
+            artifact_bytes,
+            containers,
+            files,
+            enforceable,
+            output_bytes,
+            output_bytes_max,
+        })
     }
 
     /// The output limit of an attempt, in bytes.

@@ -62,7 +62,7 @@ async fn a_join_token_is_shown_once_listed_and_revoked() {
     let created = api.post("/api/agent-tokens", &wanted).await.expect(201);
     assert!(text(&created, "token").starts_with("escj."));
     let listed = api.get("/api/agent-tokens").await.expect(200);
-    let expected = json!({ "id": created["id"], "labels": { "role": "web" }, "expires_at": created["expires_at"], "uses": 50 });
+    let expected = json!({ "id": created["id"], "labels": { "role": "web" }, "expires_at": created["expires_at"], "uses": 50, "names": [] });
     assert_eq!(items(&listed), [expected]);
     let path = format!("/api/agent-tokens/{}", text(&created, "id"));
     call(&api, Method::DELETE, &path).await.expect(204);

@@ -142,12 +142,13 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Bearer, "audit.read-all", NoReach, "read_audit_base"),
     (Bearer, "secrets.manage", NoReach, "put_secret list_secrets delete_secret"),
-    (Bearer, "tokens.manage", NoLimits, "create_api_key"),
+    (Bearer, "tokens.manage", NoLimits, "create_api_key put_grant"),
     (
         Bearer,
         "tokens.manage",
         NoReach,
-        "list_api_keys revoke_api_key revoke_token list_revoked_tokens disable_user list_disabled_users enable_user",
+        "list_api_keys revoke_api_key revoke_token list_revoked_tokens disable_user list_disabled_users enable_user \
+         list_grants revoke_grant",
     ),
     (
         Bearer,

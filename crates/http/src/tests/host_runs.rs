@@ -21,11 +21,17 @@ use super::{Api, ApiRequest, interval, items, text, with};
 
 const HOUR_MS: i64 = 3_600_000;
 
-async fn join(api: &Api, name: &str) {
+pub(super) async fn join(api: &Api, name: &str) {
     let ada = caller("ada", "acme", &[Role::Admin]);
     let labels = Arc::new([("role".into(), "web".into())].into());
     let digest = Hash::of(name.as_bytes());
-    let token = JoinToken { digest, labels, expires_at: NOW.plus(Span::hours(24)), uses: 1 };
+    let token = JoinToken {
+        names: [name.into()].into(),
+        digest,
+        labels,
+        expires_at: NOW.plus(Span::hours(24)),
+        uses: 1,
+    };
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: false, programs: Programs::Any };
     let report = AgentReport { slots: 2, offers, facts: [("os".into(), "<b>linux".into())].into() };

@@ -151,7 +151,7 @@ impl Route {
     }
 }
 
-fn path_of(pattern: &str, task: &str, execution: &str) -> String {
+pub(super) fn path_of(pattern: &str, task: &str, execution: &str) -> String {
     let is_of_execution = ["/executions/", "/runs/", "/approvals/"].iter().any(|part| pattern.contains(part));
     let id = if pattern.contains("/nodes/") {
         "9"

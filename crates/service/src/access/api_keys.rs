@@ -7,7 +7,7 @@ use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::limits::API_KEY_USE_RECORD_INTERVAL;
-use escapement_domain::replica::security::StoredApiKey;
+use escapement_domain::replica::security::{KEY_CREATORS_SINCE, StoredApiKey};
 use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits, SecurityRequest};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
@@ -93,6 +93,8 @@ impl<'a> AccessService<'a> {
         Permission::ALL.iter().filter(given).try_for_each(|permission| caller.may(*permission))?;
         api_key_name(&input.name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         self.require_format(secrets::FORMAT, "API keys").await?;
+        self.await_readable(Consistency::Linearizable).await?;
+        self.may_name_key(caller, &input.name)?;
         if input.limits != KeyLimits::default() {
             self.require_format(KEY_LIMITS_FORMAT, "API keys that are limited to queues, labels or calls")
                 .await?;
@@ -101,6 +103,10 @@ impl<'a> AccessService<'a> {
             self.require_format(escapement_domain::agent::FORMAT, "API keys that are limited to host labels")
                 .await?;
         }
+        let is_recorded = self.deps.machine.read(|replica| replica.format() >= KEY_CREATORS_SINCE);
+        let unvouched =
+            input.roles.iter().filter(|role| is_recorded && !self.vouches_for(caller, role.name()));
+        let unvouched_roles = unvouched.map(|role| role.name().into()).collect();
         let text = ApiKeyText::fresh(self.entropy());
         let key = ApiKey {
             name: input.name.clone(),
@@ -109,6 +115,7 @@ impl<'a> AccessService<'a> {
             roles: input.roles.iter().map(|role| role.name().into()).collect(),
             expires_at: input.expires_in.map(|life| self.now().plus(life)),
             limits: input.limits.clone(),
+            unvouched_roles,
         };
         let request = SecurityRequest::CreateApiKey { key, since: Since };
         // Ignore the client's idempotency key: a retry would return a different secret from the stored one.

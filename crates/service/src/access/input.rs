@@ -59,7 +59,7 @@ request_body! {
         /// The name: 1 to 128 letters, digits, `-`, `_` and `.`
         #[schema(example = "ci")]
         name: String = required(Field::string),
-        /// The key's roles, which may not grant more than its creator has.
+        /// The key's roles, which may not grant more than its creator has. Without any, only its grants apply.
         #[schema(example = json!(["editor"]))]
         roles: Vec<Role> as Vec<String> = required(|field, errors| roles(field, custom, errors)),
         /// The key's lifetime. Default: until it is revoked.
@@ -208,7 +208,7 @@ fn queues(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<st
 }
 
 /// Labels as `name=value`.
-fn key_labels(labels: &BTreeMap<String, String>) -> Vec<Arc<str>> {
+pub(super) fn key_labels(labels: &BTreeMap<String, String>) -> Vec<Arc<str>> {
     labels.iter().map(|(name, value)| format!("{name}={value}").into()).collect()
 }
 
@@ -219,9 +219,6 @@ fn calls(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str
 
 fn roles(field: &Field<'_>, custom: &CustomRoles, errors: &mut ValidationErrors) -> Option<Vec<Role>> {
     let elements = field.elements(errors)?;
-    if elements.is_empty() {
-        errors.add(&field.pointer, "an API key needs at least one role");
-    }
     let mut role = |element: &Field<'_>| {
         let found = custom.named(&element.string(errors)?);
         found.map_err(|detail| errors.add(&element.pointer, detail)).ok()

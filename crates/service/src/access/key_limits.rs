@@ -1,5 +1,5 @@
-//! The scope of an API key that is limited to labels, host labels and queues. Anything outside it appears not to exist,
-//! like another tenant's objects.
+//! The scope of an API key that is limited to labels, host labels and queues, and of a user who has only grants.
+//! Anything outside it appears not to exist, like another tenant's objects.
 
 use std::sync::Arc;
 
@@ -13,9 +13,10 @@ use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
+use escapement_security::Permission;
 
 use super::AccessService;
-use super::host_limits::{allows_hosts_of, beyond_host_labels};
+use super::steps::allows_hosts_of;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 
@@ -26,12 +27,14 @@ impl Caller {
 
     /// Whether the caller's scope may exclude tasks.
     pub(crate) fn is_limited(&self) -> bool {
-        self.limits().is_some()
+        self.limits().is_some() || self.has_only_grants()
     }
 
     /// Whether a task is in the caller's scope.
     pub(crate) fn reaches(&self, task: &Task) -> bool {
         self.limits().is_none_or(|limits| limits.allows_task(&task.rules) && allows_hosts_of(limits, task))
+            && (!self.has_only_grants()
+                || self.grants_on(task.into()).any(|grant| grant.has(Permission::Read)))
     }
 
     /// Whether a queue is in the caller's scope.
@@ -44,8 +47,17 @@ impl<'a> AccessService<'a> {
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any
     /// limited scope.
     pub(crate) fn reaches_task(self, caller: &Caller, task: TaskId) -> bool {
-        caller.limits().is_none()
+        !caller.is_limited()
             || self.task_service().find_task(caller.tenant(), task).is_some_and(|task| caller.reaches(&task))
+    }
+
+    /// Requires the right to read a task, which may have been deleted. The state must be up to date.
+    pub(crate) fn require_readable(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
+        if caller.has_only_grants() && !self.reaches_task(caller, task) {
+            Err(ServiceError::NoSuchTask)
+        } else {
+            Ok(())
+        }
     }
 
     /// Requires a task to be in the caller's scope.
@@ -114,8 +126,8 @@ impl<'a> AccessService<'a> {
         Ok(self.execution_service().find_execution(caller, id)?.task)
     }
 
-    /// Returns validation errors if a definition's task or one of its predecessors would be outside the
-    /// caller's scope. The tasks in `names` are in scope or are created with it.
+    /// Returns validation errors if a predecessor in a definition is outside the caller's scope.
+    /// The tasks in `names` are in scope or are created with it.
     pub(crate) fn scope_errors(
         self,
         caller: &Caller,
@@ -123,19 +135,11 @@ impl<'a> AccessService<'a> {
         pointer: &str,
         names: &TaskNames,
     ) -> Vec<ValidationError> {
-        let Some(limits) = caller.limits() else { return Vec::new() };
+        if !caller.is_limited() {
+            return Vec::new();
+        }
         let rules = Rules::of(definition);
         let mut errors = Vec::new();
-        if !limits.allows_task(&rules) {
-            let labels: Vec<&str> = limits.labels.iter().map(|label| &**label).collect();
-            let detail = format!("this API key can only write tasks with the labels {}", labels.join(", "));
-            errors.push(ValidationError { pointer: format!("{pointer}/labels"), detail });
-        }
-        for place in beyond_host_labels(limits, definition) {
-            let labels = limits.host_labels.join(", ");
-            let detail = format!("this API key can only write tasks whose `hosts.match` includes {labels}");
-            errors.push(ValidationError { pointer: format!("{pointer}{place}"), detail });
-        }
         let awaited = rules.after.iter().flat_map(|after| &after.tasks);
         let is_named = |task: &TaskId| names.values().any(|tasks| tasks.contains(task));
         for task in awaited.filter(|task| !self.reaches_task(caller, **task) && !is_named(task)) {

@@ -1,15 +1,18 @@
-//! API keys, revoked tokens, disabled users and tenants.
+//! API keys, grants, revoked tokens, disabled users and tenants.
 
 pub(crate) mod api_keys;
+pub(crate) mod approvers;
 pub(crate) mod builtin_rights;
-pub(crate) mod host_limits;
+pub mod grants;
 pub mod input;
 pub(crate) mod key_limits;
 pub(crate) mod revoked_tokens;
+pub(crate) mod steps;
+pub mod task_rights;
 pub(crate) mod tenants;
 pub(crate) mod users;
 
 crate::feature::feature_service! {
-    /// API keys, revoked tokens, disabled users and tenants.
+    /// API keys, grants, revoked tokens, disabled users and tenants.
     AccessService, access_service
 }

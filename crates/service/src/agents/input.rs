@@ -1,13 +1,14 @@
 //! Validates the names and labels of agents, and join tokens.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use escapement_documents::tasks::labels;
-use escapement_domain::agent::Labels;
+use escapement_domain::agent::{AgentRejection, Labels, is_node_host};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
 use escapement_domain::timestamp::Span;
-use escapement_formats::json::{Node, ValidationError, read, request_body};
+use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use utoipa::ToSchema;
 
 /// Default lifetime of a join token.
@@ -16,6 +17,9 @@ const TOKEN_LIFETIME: Span = Span::hours(1);
 const TOKEN_LIFETIME_MAX: Span = Span::hours(24 * 366);
 /// Maximum uses of a join token. Short-lived hosts may use one token for more agents than exist at once.
 const TOKEN_USES_MAX: u32 = 50 * AGENTS_MAX as u32;
+
+/// Names in one join token. With the longest ones, it still fits into a command.
+const TOKEN_NAMES_MAX: usize = 2_000;
 
 request_body! {
     /// A request to create a join token.
@@ -27,7 +31,10 @@ request_body! {
         /// Its lifetime, at most 366 days. Default: `1h`.
         #[schema(example = "1h")]
         expires: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=TOKEN_LIFETIME_MAX)),
-        /// How many agents may join with it. Default: 1.
+        /// The names that they may have. Without it, any name that no agent has had and no task selects.
+        #[schema(example = json!(["db-1"]))]
+        names: Vec<String> = optional(names) or Vec::new(),
+        /// How many agents may join with it. Default: the number of names, or 1.
         #[schema(minimum = 1, maximum = 1_000_000)]
         uses: Option<u32> = optional(read::integer(1..=TOKEN_USES_MAX)),
     }
@@ -52,6 +59,8 @@ pub struct JoinTokenInput {
     pub lifetime: Span,
     /// How many agents may join with it.
     pub uses: u32,
+    /// The names that they may have; empty if it fixes none.
+    pub names: BTreeSet<Arc<str>>,
 }
 
 /// Validates the name of an agent. It begins with a letter or digit, because it is used in paths and arguments.
@@ -79,7 +88,8 @@ pub fn join_token(node: Node<'_>) -> Result<JoinTokenInput, Vec<ValidationError>
     Ok(JoinTokenInput {
         labels: shared(body.labels),
         lifetime: body.expires.unwrap_or(TOKEN_LIFETIME),
-        uses: body.uses.unwrap_or(1),
+        uses: body.uses.unwrap_or_else(|| u32::try_from(body.names.len()).unwrap_or(1).max(1)),
+        names: body.names.into_iter().map(Arc::from).collect(),
     })
 }
 
@@ -89,6 +99,20 @@ pub fn join_token(node: Node<'_>) -> Result<JoinTokenInput, Vec<ValidationError>
 /// All validation errors, at least one.
 pub fn agent_labels(node: Node<'_>) -> Result<Labels, Vec<ValidationError>> {
     read::document(node, WantedAgentLabels::read).map(|body| shared(body.labels))
+}
+
+fn names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
+    let mut names = BTreeSet::new();
+    for field in field.elements_up_to(TOKEN_NAMES_MAX, "names", errors)? {
+        let name = field.string(errors)?;
+        if let Err(error) = check_name(&name) {
+            errors.add(&field.pointer, error.detail);
+        } else if is_node_host(&name) {
+            errors.add(&field.pointer, AgentRejection::NameReserved.to_string());
+        }
+        names.insert(name);
+    }
+    Some(names.into_iter().collect())
 }
 
 fn shared(labels: BTreeMap<String, String>) -> Labels {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::{AgentRejection, AgentRequest, FORMAT, JoinToken};
+use escapement_domain::agent::{AgentRejection, AgentRequest, FORMAT, JoinToken, TOKEN_NAMES_SINCE};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_formats::json::ValidationError;
@@ -42,12 +42,16 @@ impl<'a> AgentService<'a> {
     ) -> Result<(JoinToken, JoinTokenText), ServiceError> {
         may_assign_labels(caller)?;
         self.require_format(FORMAT, "agents").await?;
+        if !input.names.is_empty() {
+            self.require_format(TOKEN_NAMES_SINCE, "join tokens with names").await?;
+        }
         let text = JoinTokenText::generate(caller.tenant(), self.entropy());
         let token = JoinToken {
             digest: text.digest(),
             labels: Arc::new(input.labels),
             expires_at: self.now().plus(input.lifetime),
             uses: input.uses,
+            names: input.names,
         };
         let request = AgentRequest::CreateToken { id: text.id.as_str().into(), token: token.clone() };
         // Ignore the client's idempotency key: a retry would return a different secret from the stored one.

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 use super::AuditService;
 use crate::caller::{Caller, Consistency, fingerprint};
 use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
 
 /// The format version that introduced activities.
 const FORMAT: u8 = 13;
@@ -33,6 +34,12 @@ const FORMAT: u8 = 13;
 const REPAIRS_FORMAT: u8 = 16;
 /// Maximum distinct activities tracked per kind and tenant. Further ones are counted together.
 const DISTINCT_MAX: usize = 20;
+/// The format version that introduced reads of output and artifacts.
+const EXECUTION_READS_FORMAT: u8 = 23;
+/// Maximum distinct reads of executions tracked per tenant. Further ones are counted together for each subject.
+const DISTINCT_READS_MAX: usize = 5_000;
+/// The window for reads of an execution, which an open page repeats on every change.
+const EXECUTION_READ_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// How long repetitions are counted before they are logged.
 const COALESCE_WINDOW: Duration = Duration::from_secs(60);
 /// The window for reads of audit data, which an open dashboard page repeats on every change.
@@ -84,16 +91,20 @@ impl AuditedAction {
             ActivityKind::SignedIn(_) | ActivityKind::TokensRefused | ActivityKind::AuditRead { .. } => {
                 self.kind.clone()
             }
+            ActivityKind::ExecutionRead { is_artifact, since, .. } => {
+                let kind = ActivityKind::ExecutionRead { is_artifact: *is_artifact, of: None, since: *since };
+                return Self { kind, ..self.clone() };
+            }
             _ => return self.clone(),
         };
         Self { tenant: self.tenant.clone(), kind, subject: "".into(), address: "".into() }
     }
 
     fn coalesce_window(&self) -> Duration {
-        if matches!(self.kind, ActivityKind::AuditRead { .. }) {
-            READ_COALESCE_WINDOW
-        } else {
-            COALESCE_WINDOW
+        match self.kind {
+            ActivityKind::AuditRead { .. } => READ_COALESCE_WINDOW,
+            ActivityKind::ExecutionRead { .. } => EXECUTION_READ_WINDOW,
+            _ => COALESCE_WINDOW,
         }
     }
 }
@@ -104,8 +115,17 @@ impl Activities {
         let is_alike = |other: &&AuditedAction| {
             other.tenant == action.tenant && discriminant(&other.kind) == discriminant(&action.kind)
         };
-        let is_distinct =
-            pending.contains_key(&action) || pending.keys().filter(is_alike).count() < DISTINCT_MAX;
+        let most = if matches!(action.kind, ActivityKind::ExecutionRead { .. }) {
+            DISTINCT_READS_MAX
+        } else {
+            DISTINCT_MAX
+        };
+        // Alike actions are adjacent, so the count does not pass those of other tenants and kinds.
+        let alike = || {
+            let before = pending.range(..&action).rev().map(|(other, _)| other).take_while(is_alike);
+            before.chain(pending.range(&action..).map(|(other, _)| other).take_while(is_alike)).count()
+        };
+        let is_distinct = pending.contains_key(&action) || alike() < most;
         let action = if is_distinct { action } else { action.aggregated() };
         let found = pending.entry(action).or_insert_with(|| Repetitions {
             count: 0,
@@ -172,6 +192,15 @@ impl<'a> AuditService<'a> {
     /// Queues a caller's read of a tenant's audit data.
     pub fn note_read(self, caller: &Caller, tenant: &str, what: &str) {
         self.note_in(tenant, caller, ActivityKind::AuditRead { what: what.into() });
+    }
+
+    /// Queues a caller's read of an execution's output or artifacts.
+    pub fn note_execution_read(self, caller: &Caller, row: &ExecutionRow, is_artifact: bool) {
+        if self.deps.machine.read(|replica| replica.format() >= EXECUTION_READS_FORMAT) {
+            let kind =
+                ActivityKind::ExecutionRead { is_artifact, of: Some((row.task, row.id)), since: Since };
+            self.note_in(caller.tenant(), caller, kind);
+        }
     }
 
     /// Queues a change of a node's token verification keys; `source` is their file or URL.

@@ -60,7 +60,7 @@ impl<'a> AuditService<'a> {
         filter: FeedFilter,
         after: Option<u64>,
     ) -> Result<EventFeed, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let receives_all = caller.may(Permission::Audit).is_ok();
         let after = after.unwrap_or_else(|| self.last_event(caller.tenant()));
@@ -79,7 +79,7 @@ impl<'a> AuditService<'a> {
         seen: u64,
         longest: Duration,
     ) -> Result<(), ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         let mut applied = self.deps.machine.watch_applied();
         let mut leadership = self.deps.log.leadership();
         let mut over = Box::pin(tokio::time::sleep(longest));

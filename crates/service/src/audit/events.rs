@@ -28,8 +28,9 @@ impl<'a> AuditService<'a> {
         after: u64,
         limit: usize,
     ) -> Result<StreamPage, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, task)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(tenant, task).await?;
         let page = self.deps.read_models.stream(tenant, task, head, after, limit)?;
@@ -41,9 +42,7 @@ impl<'a> AuditService<'a> {
     /// task or, if it was deleted, all tasks.
     #[must_use]
     pub fn may_see_secrets(self, caller: &Caller, task: TaskId) -> bool {
-        let owner =
-            self.task_service().find_task(caller.tenant(), task).map(|task| task.owner).unwrap_or_default();
-        caller.may_change(&owner).is_ok()
+        caller.may_change_task(self.task_service().find_task(caller.tenant(), task).as_ref()).is_ok()
     }
 
     /// Returns a tenant's events, oldest first. Naming a tenant other than the caller's requires a

@@ -119,7 +119,7 @@ impl InputFinder<'_> {
         if let Some((_, views)) = self.cache.0.lock().iter().find(|(cached, _)| *cached == step) {
             return Ok(views.clone());
         }
-        let rows = self.service.workflow_service().step_rows(step.tenant, step.run)?;
+        let rows = self.service.workflow_service().read_step_rows(step.tenant, step.run).await?;
         let views: Arc<[ArtifactView]> = rows
             .iter()
             .filter(|row| matches!(row.occurrence, Occurrence::Step { step, .. } if sources.contains(&step.into())))

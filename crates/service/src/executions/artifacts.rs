@@ -197,7 +197,7 @@ impl<'a> ExecutionService<'a> {
         let row = self.execution(caller, id).await?;
         let rows =
             match row.attempts.iter().any(|attempt| matches!(attempt.worker, AttemptWorker::Cluster(_))) {
-                true => self.workflow_service().step_rows(row.tenant, id)?,
+                true => self.workflow_service().read_step_rows(row.tenant, id).await?,
                 false => vec![row],
             };
         let attempts = rows.iter().flat_map(|row| row.attempts.iter().map(move |attempt| (row, attempt)));
@@ -235,6 +235,7 @@ impl<'a> ExecutionService<'a> {
         };
         let mut content = self.artifact_content(&view);
         let first = content.try_next().await.map_err(|error| view.unavailable(error))?;
+        self.audit_service().note_execution_read(caller, &row, true);
         Ok((view, stream::iter(first.map(Ok)).chain(content).boxed()))
     }
 

@@ -42,7 +42,7 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         query: &ExecutionQuery,
     ) -> Result<ExecutionPage, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(ExecutionPage::default()) };
         let mut found = BTreeMap::new();
@@ -81,7 +81,7 @@ impl<'a> ExecutionService<'a> {
         query: &ExecutionQuery,
     ) -> Result<Retried, ServiceError> {
         // Fail early if the caller may not even operate their own tasks.
-        caller.may_operate(&caller.principal.subject)?;
+        caller.may_on_some_tasks(Permission::OperateTasks)?;
         let page = self.dead_letters(caller, query).await?;
         let executions = page.items.iter().map(|row| row.id).collect();
         let ExecutionSelection { executions, next } =

@@ -83,6 +83,7 @@ impl<'a> ExecutionService<'a> {
         after: Option<OutputCursor>,
     ) -> Result<OutputFollower, ServiceError> {
         let row = self.execution(caller, id).await?;
+        self.audit_service().note_execution_read(caller, &row, false);
         let is_withheld = self.is_output_withheld(caller, &row).await?;
         let service = self.0.clone();
         let caller = caller.clone();

@@ -44,7 +44,7 @@ impl<'a> ExecutionService<'a> {
         range: TimeWindow,
         limit: usize,
     ) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
         let mut seen = BTreeSet::new();
@@ -75,7 +75,7 @@ impl<'a> ExecutionService<'a> {
         query: &ExecutionQuery,
         statuses: &[Status],
     ) -> Result<ExecutionPage, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let mut merged = ExecutionPage::default();
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(merged) };

@@ -79,7 +79,7 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         query: &ExecutionQuery,
     ) -> Result<ExecutionPage, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(ExecutionPage::default()) };
         let mut query = *query;
@@ -142,9 +142,22 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        self.find_execution(caller, id)
+        let row = self.find_readable_execution(caller, id)?;
+        Ok(self.workflow_service().with_whole_item(&row).unwrap_or(row))
+    }
+
+    pub(crate) fn find_readable_execution(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        let row = self.find_execution(caller, id)?;
+        self.access_service()
+            .require_readable(caller, row.task)
+            .map_err(|_| ServiceError::NoSuchExecution)?;
+        Ok(row)
     }
 
     pub(crate) fn find_execution(
@@ -168,12 +181,27 @@ impl<'a> ExecutionService<'a> {
         query: LogQuery,
     ) -> Result<LogPage, ServiceError> {
         let row = self.execution(caller, id).await?;
+        let page = self.read_logs(caller, &row, query).await?;
+        if !page.items.is_empty() {
+            self.audit_service().note_execution_read(caller, &row, false);
+        }
+        Ok(page)
+    }
+
+    /// As [`Self::execution_logs`], without a record of the read.
+    pub(crate) async fn read_logs(
+        self,
+        caller: &Caller,
+        row: &ExecutionRow,
+        query: LogQuery,
+    ) -> Result<LogPage, ServiceError> {
+        let id = row.id;
         let begin = query
             .after
             .map_or(0, |after| if is_end_of_attempt(after) { after.attempt + 1 } else { after.attempt });
         let wanted = |number: u32| query.attempt.is_none_or(|only| only == number) && number >= begin;
         let mut page = LogPage::default();
-        if self.is_output_withheld(caller, &row).await? {
+        if self.is_output_withheld(caller, row).await? {
             let attempts = row.attempts.iter().filter(|attempt| wanted(attempt.number));
             page.items.extend(attempts.map(withheld_notice));
             return Ok(page);
@@ -184,7 +212,7 @@ impl<'a> ExecutionService<'a> {
             let read = match attempt.worker {
                 // The output of a workflow is that of its steps.
                 AttemptWorker::Cluster(_) => continue,
-                AttemptWorker::Outside(_) if ping_output(&row, attempt, after, 1).lines.is_empty() => {
+                AttemptWorker::Outside(_) if ping_output(row, attempt, after, 1).lines.is_empty() => {
                     continue;
                 }
                 AttemptWorker::Agent { stored_on: None, .. } => continue,
@@ -193,7 +221,7 @@ impl<'a> ExecutionService<'a> {
                     page.next = Some(end_of_attempt(attempt.number.saturating_sub(1)));
                     break;
                 }
-                AttemptWorker::Outside(_) => Ok(ping_output(&row, attempt, after, limit)),
+                AttemptWorker::Outside(_) => Ok(ping_output(row, attempt, after, limit)),
                 AttemptWorker::Node(node)
                 | AttemptWorker::OutsideWithOutput { stored_on: node, .. }
                 | AttemptWorker::Agent { stored_on: Some(node), .. } => {
@@ -231,7 +259,7 @@ impl<'a> ExecutionService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        let task = self.open_task_to_operate(caller, id).await?;
+        let task = self.open_task_to_operate(caller, id, true).await?;
         match self.execute(caller, Intent::OfTask(task, Request::CancelExecution { execution: id })).await {
             Ok(committed) => self.task_service().recorded_execution(caller, committed.index, id).await,
             Err(ServiceError::NoSuchExecution) => {
@@ -269,9 +297,8 @@ impl<'a> ExecutionService<'a> {
         is_forced: bool,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let as_of = self.await_history(crate::Consistency::Linearizable).await?;
-        let row = self.find_execution(caller, id)?;
-        let tenant = row.tenant;
-        self.may_operate(caller, row.task)?;
+        let row = self.find_readable_execution(caller, id)?;
+        self.may_control(caller, &row)?;
         if id.is_step() {
             if !is_forced && row.skip_reason().is_some_and(SkipReason::is_condition) {
                 return Err(ServiceError::Rejected(Rejection::ConditionNotMet { since: Since }));
@@ -286,9 +313,9 @@ impl<'a> ExecutionService<'a> {
         }
         let reopening = Reopening {
             cause: self.workflow_service().cause_of(&row)?,
-            run: self.workflow_service().recalled_run_of(tenant, &row, as_of)?.map(Box::new),
+            run: self.workflow_service().recalled_run_of(caller, &row, as_of).await?.map(Box::new),
             skip: self.workflow_service().recalled_skip(&row, is_forced),
-            workflow: self.workflow_service().recalled_workflow(&row, None).await?,
+            workflow: self.workflow_service().recalled_workflow(caller, &row, None).await?,
             ..reopening(&row, as_of)
         };
         let committed = self
@@ -298,12 +325,20 @@ impl<'a> ExecutionService<'a> {
     }
 
     /// Returns the task of an open execution that the caller may cancel or reprioritize. Neither is possible
-    /// once it has ended.
+    /// once it has ended. A runner may only cancel.
     pub(crate) async fn open_task_to_operate(
         self,
         caller: &Caller,
         id: ExecutionId,
+        is_cancel: bool,
     ) -> Result<TaskId, ServiceError> {
+        let authorize = async |task: TaskId| match self.may_operate(caller, task) {
+            Err(_) if is_cancel && caller.principal.grants().next().is_some() => {
+                self.await_history(caller.consistency).await?;
+                self.may_control(caller, &*self.find_readable_execution(caller, id)?)
+            }
+            allowed => allowed,
+        };
         let mut open = self.open_task_of(caller, id);
         if open.is_none() {
             // A write acknowledged by another node may not be applied here yet.
@@ -312,7 +347,7 @@ impl<'a> ExecutionService<'a> {
         }
         let Some(task) = open else {
             let row = self.find_execution(caller, id)?;
-            self.may_operate(caller, row.task)?;
+            authorize(row.task).await?;
             // A request repeated with its idempotency key gets its original response, whatever the
             // execution's status is now.
             if caller.idempotency.is_some() {
@@ -320,7 +355,7 @@ impl<'a> ExecutionService<'a> {
             }
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
         };
-        self.may_operate(caller, task)?;
+        authorize(task).await?;
         Ok(task)
     }
 
@@ -334,9 +369,28 @@ impl<'a> ExecutionService<'a> {
     /// Requires the right to operate a task. Editors have it for their own tasks; a deleted task requires an
     /// operator.
     pub(crate) fn may_operate(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        let owner =
-            self.task_service().find_task(caller.tenant(), task).map(|task| task.owner).unwrap_or_default();
-        caller.may_operate(&owner)
+        caller.may_operate_task(self.task_service().find_task(caller.tenant(), task).as_ref())
+    }
+
+    /// Requires the right to cancel and retry an execution: that to operate its task, or to start it if the caller
+    /// requested this run.
+    ///
+    /// # Errors
+    /// [`ServiceError::Denied`] or [`ServiceError::Forbidden`].
+    pub fn may_control(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
+        let task = self.task_service().find_task(caller.tenant(), row.task);
+        if caller.may_operate_task(task.as_ref()).is_ok() {
+            return Ok(());
+        }
+        caller.may_start_task(task.as_ref())?;
+        let requester =
+            self.find_execution(caller, row.run()).ok().and_then(|first| first.requested_by.clone());
+        if requester.is_some_and(|requester| *requester == caller.principal.subject) {
+            return Ok(());
+        }
+        Err(ServiceError::Forbidden {
+            reason: "a runner can only cancel and retry the runs that they started".into(),
+        })
     }
 
     /// Counts the executions of the caller's tenant.

@@ -82,7 +82,7 @@ impl<'a> LimitService<'a> {
         id: ExecutionId,
         priority: u8,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        let task = self.execution_service().open_task_to_operate(caller, id).await?;
+        let task = self.execution_service().open_task_to_operate(caller, id, false).await?;
         let set = Intent::OfTask(task, Request::SetPriority { execution: id, priority });
         match self.execute(caller, set).await {
             Ok(committed) => self.task_service().recorded_execution(caller, committed.index, id).await,

@@ -51,7 +51,7 @@ impl<'a> MonitorService<'a> {
         caller: &Caller,
         query: MonitorQuery<'_>,
     ) -> Result<MonitorOverview, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let search = query.search.to_lowercase();
         self.deps.machine.read(|replica| {

@@ -105,7 +105,7 @@ impl<'a> MonitorService<'a> {
         report: PingReport<'_>,
     ) -> Result<(), ServiceError> {
         let task = self.task_service().require_task(caller, id).await?;
-        caller.may_operate(&task.owner)?;
+        caller.may_operate_task(&task)?;
         if monitor::grace_of(&task.rules).is_none()
             || self.deps.machine.read(Replica::format) < monitor::FORMAT
         {

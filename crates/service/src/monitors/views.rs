@@ -69,7 +69,7 @@ impl<'a> MonitorService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn monitor(self, caller: &Caller, id: TaskId) -> Result<Option<MonitorView>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let task = self.task_service().require_task(caller, id).await?;
         self.deps.machine.read(|replica| {
@@ -90,7 +90,7 @@ impl<'a> MonitorService<'a> {
         from: TaskId,
         limit: usize,
     ) -> Result<Vec<MonitorView>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.require_format(FORMAT, "monitor states").await?;
         self.await_readable(caller.consistency).await?;
         self.deps.machine.read(|replica| {

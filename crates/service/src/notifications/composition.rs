@@ -191,7 +191,7 @@ impl NotificationService<'_> {
         let Some(execution) = subject.execution else { return };
         if let Ok(row) = self.execution_service().execution(caller, execution).await {
             subject.scheduled_at = Some(row.scheduled_at);
-            let step = self.failed_step(&row, &subject.reason);
+            let step = self.failed_step(&row, &subject.reason).await;
             if let Some(error) = step.as_ref().and_then(|step| step.error.as_deref()) {
                 let error = &error[..error.floor_char_boundary(SIGNAL_REASON_BYTES_MAX)];
                 subject.reason = format!("{}: {error}", subject.reason);
@@ -205,21 +205,22 @@ impl NotificationService<'_> {
     }
 
     /// The step, or an item of it, that the reason of a failed run names. A run has no output of its own.
-    fn failed_step(self, run: &ExecutionRow, reason: &str) -> Option<Arc<ExecutionRow>> {
+    async fn failed_step(self, run: &ExecutionRow, reason: &str) -> Option<Arc<ExecutionRow>> {
         run.workflow.as_ref()?;
         let is_named = |row: &ExecutionRow| {
             let name = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
             name.is_some_and(|name| reason.contains(&format!("`{name}`")))
         };
-        let steps = self.workflow_service().step_rows(run.tenant, run.id).ok()?;
+        let steps = self.workflow_service().read_step_rows(run.tenant, run.id).await.ok()?;
         steps.into_iter().find(|row| row.status.is_failure() && is_named(row))
     }
 
     async fn last_lines(self, caller: &Caller, execution: ExecutionId, attempt: u32) -> Vec<String> {
         let mut lines = Vec::new();
         let reading = async {
+            let Ok(row) = self.execution_service().execution(caller, execution).await else { return };
             let mut query = LogQuery { attempt: Some(attempt), after: None, limit: 1_000 };
-            while let Ok(page) = self.execution_service().execution_logs(caller, execution, query).await {
+            while let Ok(page) = self.execution_service().read_logs(caller, &row, query).await {
                 let written = page.items.into_iter().filter(|line| line.stream != LineStream::System);
                 lines.extend(written.map(|line| line.text.trim_end().to_owned()));
                 lines.drain(..lines.len().saturating_sub(OUTPUT_LINES));

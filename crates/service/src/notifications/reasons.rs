@@ -98,6 +98,9 @@ fn security_reason(event: &SecurityEvent, actor: &str) -> String {
         SecurityEvent::ApiKeyCreated { key, .. } => format!("API key {}", key.name),
         SecurityEvent::ApiKeyRevoked { name, .. } => format!("API key {name}"),
         SecurityEvent::ApiKeyUsed { name, .. } => return format!("API key {name}"),
+        SecurityEvent::AccessGranted { name, .. } | SecurityEvent::AccessRevoked { name, .. } => {
+            format!("grant {name}")
+        }
         SecurityEvent::TokenRevoked { id, .. } => format!("token {id}"),
         SecurityEvent::SecretPut { name, .. } | SecurityEvent::SecretDeleted { name, .. } => {
             format!("secret {name}")

@@ -31,7 +31,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 77] = [
+pub const EVENTS: [&str; 79] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -109,6 +109,8 @@ pub const EVENTS: [&str; 77] = [
     "AgentOnline",
     "AttemptUnreachable",
     "AttemptReachable",
+    "AccessGranted",
+    "AccessRevoked",
 ];
 
 /// Selects the events that a notification reports.

@@ -70,8 +70,9 @@ impl<'a> ScheduleService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn backfills(self, caller: &Caller, task: TaskId) -> Result<Vec<BackfillView>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, task)?;
         self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
         Ok(self.find_backfills(task))
     }

@@ -110,8 +110,9 @@ impl<'a> ScheduleService<'a> {
         at: Option<Timestamp>,
         count: usize,
     ) -> Result<Explanation, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
+        self.access_service().require_readable(caller, id)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
         let task = self.task_service().find_task(caller.tenant(), id);
         let now = self.now();

@@ -41,8 +41,9 @@ impl<'a> ScheduleService<'a> {
         caller: &Caller,
         id: TaskId,
     ) -> Result<Vec<(Timestamp, Override)>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, id)?;
         let task = self.task_service().find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         Ok(task.activity.overrides.iter().map(|(at, change)| (*at, *change)).collect())
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::machine::Machine;
 use escapement_domain::replica::Replica;
-use escapement_domain::security::SecretScope;
+use escapement_domain::security::{API_KEY_SUBJECT, SecretScope};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Author, Definition};
 use escapement_executor::SecretGuard;
@@ -65,6 +65,8 @@ fn check_stored(
             }
             check(&scope, author, name)
         }
+        // A user has labels only from the grant with which they saved the task.
+        Some(author) if !owner.starts_with(API_KEY_SUBJECT) => check(&scope, author, name),
         None | Some(_) => check(&scope, &current_author(replica, tenant, owner), name),
     }
 }
@@ -76,7 +78,7 @@ fn check(scope: &SecretScope, user: &Author, name: &str) -> Result<(), String> {
     let subject = &user.subject;
     let remedy = match scope.is_empty() {
         true => {
-            "an API key with a label limit needs a scope that includes it, along with the secret's other users"
+            "a grant or an API key with a label limit needs a scope that includes it, along with the secret's other users"
         }
         false => "an admin can replace the scope",
     };

@@ -76,7 +76,7 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
         is_dry: bool,
     ) -> Result<AppliedTasks, TaskChangeError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         let request = read(node)?;
         self.require_format(FORMAT, "atomic changes of several tasks").await?;
         // A dry run does not consume the idempotency key.
@@ -151,7 +151,7 @@ impl<'a> TaskService<'a> {
         for (task, fresh) in request.tasks.iter().zip(fresh) {
             tokio::task::yield_now().await;
             let pointer: Arc<str> = task.pointer.as_str().into();
-            match self.plan_change(caller, task, fresh, &names, &request.delete) {
+            match self.plan_change(caller, task, fresh, &names, &request.delete).await {
                 Ok(change) => items.extend(change.map(|change| (pointer, change))),
                 Err(ServiceError::Invalid { faults: found }) => {
                     errors.extend(found.into_iter().take(ERRORS_MAX - errors.len()))
@@ -171,7 +171,7 @@ impl<'a> TaskService<'a> {
             // A task that does not exist needs no deletion.
             let found = self.find_task(caller.tenant(), *id).filter(|task| caller.reaches(task));
             let Some(task) = found else { continue };
-            caller.may_change(&task.owner).map_err(|error| about(pointer.clone(), error))?;
+            caller.may_change_task(&task).map_err(|error| about(pointer.clone(), error))?;
             items.push((pointer.clone(), TaskChangeRequest::Delete { task: *id, version: task.version }));
         }
         parts::fit_into_one(&items).map_err(ServiceError::from)?;
@@ -200,7 +200,7 @@ impl<'a> TaskService<'a> {
     }
 
     /// Plans the change for one submitted task. Returns `None` if it already matches.
-    fn plan_change(
+    async fn plan_change(
         self,
         caller: &Caller,
         written: &Field<'_>,
@@ -226,7 +226,7 @@ impl<'a> TaskService<'a> {
             }
         };
         if id == fresh {
-            let checked = self.check_new_among(caller, *node, pointer, names);
+            let checked = self.validate_new(caller, *node, pointer, names).await;
             let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
             let paused = checked.state == Some(RequestedState::Paused);
             return Ok(Some(TaskChangeRequest::Create(Box::new(Draft {
@@ -237,12 +237,12 @@ impl<'a> TaskService<'a> {
         }
         let overtaken = || ServiceError::Rejected(Rejection::Overtaken { since: Since });
         let (task, calendars) = self.find_task_with_calendars(caller.tenant(), id).ok_or_else(overtaken)?;
-        caller.may_change(&task.owner)?;
+        caller.may_change_task(&task)?;
         let present = self.view_of(&task, calendars, caller)?;
         if present.definition.name != name || !caller.reaches(&task) {
             return Err(overtaken());
         }
-        let checked = self.check_replacement_among(caller, &task, *node, pointer, names)?;
+        let checked = self.check_replacement_among(caller, &task, *node, pointer, names).await?;
         if already_matches(&checked, &present) {
             return Ok(None);
         }

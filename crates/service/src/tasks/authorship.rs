@@ -19,8 +19,7 @@ use escapement_security::{Permission, Principal, Reference, references};
 
 use super::TaskService;
 use super::redaction::texts;
-use crate::access::builtin_rights::missing_rights;
-use crate::access::host_limits::missing_host_rights;
+use crate::access::steps::StepUse;
 use crate::caller::Caller;
 
 /// The format version that introduced authors and secret scopes.
@@ -95,41 +94,23 @@ impl TaskService<'_> {
         definition: &Definition,
         pointer: &str,
     ) -> Result<Option<Author>, Vec<ValidationError>> {
-        let action = &definition.action;
-        let (mut author, mut errors) = (None, Vec::new());
-        if is_privileged(action) {
-            errors = missing_rights(&caller.principal, action, pointer);
-            if errors.is_empty() && caller.principal.subject != owner {
-                errors =
-                    self.access_service().rights_that_the_key_lacks(caller.tenant(), owner, action, pointer);
-            }
-            author = Some(with_permissions(&caller.principal));
+        let errors = self.access_service().refused_steps(caller, StepUse::Save, owner, definition, pointer);
+        if !errors.is_empty() {
+            return Err(errors);
         }
-        if action
-            .leaves()
-            .any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_) | Action::Container(..)))
-        {
-            let user = self.secret_service().secret_user(caller, owner);
-            errors.extend(self.secret_service().secrets_out_of_scope(
-                caller.tenant(),
-                &user,
-                action,
-                pointer,
-            ));
-            if *user.subject != *owner && !user.labels.is_empty() {
-                errors.extend(borrowed_identity(owner, action, pointer));
-            }
-            // Most tasks need no author, and there may be millions of them.
-            let is_implied = *user.subject == *owner && user.labels.is_empty();
-            author = match author {
-                // A workflow with both kinds of steps has one author. Its subject decides about secrets, so a
-                // builtin step must not turn that into the administrator who saved it for the owner.
-                Some(Author { permissions, .. }) => Some(Author { permissions, ..user }),
-                None => (!is_implied).then_some(user),
-            };
+        let author = is_privileged(&definition.action).then(|| with_permissions(&caller.principal));
+        if !may_use_secrets(&definition.action) {
+            return Ok(author);
         }
-        errors.extend(missing_host_rights(&caller.principal, definition, pointer));
-        if errors.is_empty() { Ok(author) } else { Err(errors) }
+        let user = self.secret_service().secret_user(caller, owner);
+        // Most tasks need no author, and there may be millions of them.
+        let is_implied = *user.subject == *owner && user.labels.is_empty();
+        Ok(match author {
+            // A workflow with both kinds of steps has one author. Its subject decides about secrets, so a
+            // builtin step must not turn that into the administrator who saved it for the owner.
+            Some(Author { permissions, .. }) => Some(Author { permissions, ..user }),
+            None => (!is_implied).then_some(user),
+        })
     }
 
     /// The author, unless the cluster still writes a format that has none.
@@ -150,13 +131,18 @@ pub(crate) fn is_privileged(action: &Action) -> bool {
     })
 }
 
+/// Whether an action, or one of its steps, is of a type in which secrets are substituted.
+pub(crate) fn may_use_secrets(action: &Action) -> bool {
+    action.leaves().any(|leaf| matches!(leaf, Action::Http(_) | Action::Process(_) | Action::Container(..)))
+}
+
 /// A validation error if the action requests an `id_token`, which would name the owner and not the editor.
-fn borrowed_identity(owner: &str, action: &Action, pointer: &str) -> Option<ValidationError> {
+pub(crate) fn borrowed_identity(owner: &str, action: &Action, pointer: &str) -> Option<ValidationError> {
     let requests_token =
         |text: &str| references(text).iter().any(|(_, found)| matches!(found, Reference::IdToken(_)));
     let (place, _) = texts(action).into_iter().find(|(_, text)| requests_token(text))?;
     let detail = format!(
-        "an API key with a label limit cannot request an id_token in the name of the task's owner `{owner}`"
+        "a grant or an API key with a label limit cannot request an id_token in the name of the task's owner `{owner}`"
     );
     Some(ValidationError { pointer: format!("{pointer}{place}"), detail })
 }

@@ -55,7 +55,7 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         items: Vec<BulkItem>,
     ) -> Result<Vec<BulkOutcome>, ServiceError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         check_bulk_size(items.len())?;
         let mut outcomes: Vec<Option<BulkOutcome>> = Vec::with_capacity(items.len());
         let mut drafts = Vec::new();
@@ -129,7 +129,7 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         tasks: Vec<ValidatedTask>,
     ) -> Result<Vec<TaskId>, ServiceError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         check_bulk_size(tasks.len())?;
         if tasks.is_empty() {
             return Ok(Vec::new());

@@ -85,7 +85,7 @@ impl<'a> TaskService<'a> {
     pub async fn names_in(self, caller: &Caller, tasks: &[Node<'_>]) -> Result<TaskNames, ServiceError> {
         let names: BTreeSet<String> = tasks.iter().copied().flat_map(predecessor_names).collect();
         if !names.is_empty() {
-            caller.may(Permission::Read)?;
+            caller.may_on_some_tasks(Permission::Read)?;
             self.await_readable(caller.consistency).await?;
         }
         Ok(self.tasks_named(caller, names).await)
@@ -148,7 +148,7 @@ impl<'a> TaskService<'a> {
         expected_version: Option<u32>,
         node: Node<'_>,
     ) -> Result<(bool, TaskView), ServiceError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         let caller = Caller { idempotency: None, consistency: Consistency::Linearizable, ..caller.clone() };
         for _ in 0..PUT_ATTEMPTS_MAX {
             let seen = self.deps.machine.read(Replica::revisions);
@@ -188,7 +188,7 @@ impl<'a> TaskService<'a> {
         name: &str,
         node: Node<'_>,
     ) -> Result<PlannedTask, ServiceError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         let (checked, present) = match self.task_named(caller, name).await {
             Ok(id) => (self.check_replacement(caller, id, node).await?, Some(self.task(caller, id).await?)),
             Err(ServiceError::NoTaskNamed { .. }) => (self.check_named(caller, name, node).await?, None),
@@ -261,7 +261,7 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
     ) -> Result<ValidatedTask, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
-        let checked = self.check_new_among(caller, node, "", &names);
+        let checked = self.validate_new(caller, node, "", &names).await;
         let checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
         same_name(&checked.definition.name, name)?;
         Ok(checked)

@@ -122,7 +122,7 @@ impl<'a> TaskService<'a> {
         after: Option<TaskId>,
         limit: usize,
     ) -> Result<TaskPage, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let mut found = self.matching_tasks(caller, filter, after, limit.saturating_add(1)).await;
         // The extra task shows that there is another page.

@@ -16,6 +16,7 @@ use escapement_formats::json::Node;
 use super::TaskService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::offloading::are_slow_values;
 use crate::read_models::ExecutionRow;
 
 impl<'a> TaskService<'a> {
@@ -59,9 +60,18 @@ impl<'a> TaskService<'a> {
         body: Option<Node<'_>>,
     ) -> Result<Option<String>, ServiceError> {
         let task = self.require_task(caller, id).await?;
-        caller.may_operate(&task.owner)?;
+        caller.may_start_task(&task)?;
         let definition = task.rules.has_parameters.then(|| task.definition.open_definition()).transpose()?;
         let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
-        run_values(&parameters, body).map_err(|faults| ServiceError::Invalid { faults })
+        let values = match body {
+            None => run_values(&parameters, None),
+            Some(body) => {
+                let is_slow = are_slow_values(&parameters, body);
+                self.validate(caller, body, is_slow, move |body| run_values(&parameters, Some(body))).await
+            }
+        };
+        let values = values.map_err(|faults| ServiceError::Invalid { faults })?;
+        // The history names the requester of an execution that has values, and a runner may retry only their own.
+        Ok(values.or_else(|| caller.may_operate_task(&task).is_err().then(|| "{}".into())))
     }
 }

@@ -40,7 +40,7 @@ impl TaskService<'_> {
         task: Option<TaskId>,
         count: usize,
     ) -> Result<Preview, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         let now = self.now();
         let present = task.and_then(|task| self.find_task(caller.tenant(), task));
         // A series without an anchor counts from the creation of its task.
@@ -67,7 +67,8 @@ impl TaskService<'_> {
         at: Timestamp,
         near: Span,
     ) -> Result<Option<Timestamp>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.access_service().require_readable(caller, task)?;
         let Some((task, calendars)) = self.find_task_with_calendars(caller.tenant(), task) else {
             return Ok(None);
         };

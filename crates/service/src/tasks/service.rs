@@ -4,24 +4,19 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{
-    ProgramsOffered, Purpose, RequestedState, TaskNames, ValidatedTask, ValidationContext, check_among,
-};
+use escapement_documents::tasks::{RequestedState, ValidatedTask};
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::task::coming::Fires;
-use escapement_domain::task::rules::Timing;
 use escapement_domain::task::state::{PauseTerms, Task};
-use escapement_formats::json::{Node, ValidationError};
+use escapement_formats::json::Node;
 use escapement_security::Permission;
 
 use super::TaskService;
-use super::redaction::restore;
 use super::references::TaskReferences;
-use super::short_form::point_into;
 use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -31,70 +26,6 @@ use crate::read_models::ExecutionRow;
 const PAUSE_TERMS_FORMAT: u8 = 12;
 
 impl<'a> TaskService<'a> {
-    /// Validates a new task; `pointer` is its position in the document. With an idempotency key, a time in
-    /// the past is not rejected here, because the request may have been executed before that time passed.
-    ///
-    /// # Errors
-    /// All validation errors, at least one.
-    pub fn check_new(
-        self,
-        caller: &Caller,
-        node: Node<'_>,
-        pointer: &str,
-    ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        self.check_new_among(caller, node, pointer, &TaskNames::new())
-    }
-
-    /// Like [`TaskService::check_new`], for a task that may refer to its predecessors by [these
-    /// names](crate::tasks::TaskService::names_in).
-    ///
-    /// # Errors
-    /// All validation errors, at least one.
-    pub fn check_new_among(
-        self,
-        caller: &Caller,
-        node: Node<'_>,
-        pointer: &str,
-        names: &TaskNames,
-    ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        let purpose = if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create };
-        let mut checked = self.check(caller, node, pointer, purpose, names)?;
-        self.check_offline(caller, &checked.definition, pointer)?;
-        if let Err(mut errors) = self.authorize_new(caller, &mut checked.definition, pointer) {
-            point_into(node, pointer, &mut errors);
-            return Err(errors);
-        }
-        Ok(checked)
-    }
-
-    fn check(
-        self,
-        caller: &Caller,
-        node: Node<'_>,
-        pointer: &str,
-        purpose: Purpose,
-        names: &TaskNames,
-    ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        let context = ValidationContext {
-            now: self.now(),
-            purpose,
-            programs: &self.programs_offered(),
-            tenant: caller.tenant(),
-            rules: &self.process_rules.get(),
-            manages_cluster: caller.may(Permission::ManageCluster).is_ok(),
-            audits: caller.may(Permission::Audit).is_ok(),
-        };
-        let checked = check_among(node, pointer, &context, names)?;
-        let mut errors = self.access_service().scope_errors(caller, &checked.definition, pointer, names);
-        errors.extend(self.unknown_roles(&checked.definition, pointer));
-        point_into(node, pointer, &mut errors);
-        if errors.is_empty() { Ok(checked) } else { Err(errors) }
-    }
-
-    pub(crate) fn programs_offered(self) -> ProgramsOffered {
-        self.deps.machine.read(|replica| ProgramsOffered::by(replica.workers()))
-    }
-
     /// Validates a new task and creates it.
     ///
     /// # Errors
@@ -102,7 +33,7 @@ impl<'a> TaskService<'a> {
     #[boxed('a)]
     pub async fn create_written(self, caller: &Caller, node: Node<'_>) -> Result<TaskView, ServiceError> {
         let names = self.names_in(caller, &[node]).await?;
-        let errors = match self.check_new_among(caller, node, "", &names) {
+        let errors = match self.validate_new(caller, node, "", &names).await {
             Ok(checked) => {
                 return self.create_task(caller, checked).await.map_err(|error| error.pointing_into(node));
             }
@@ -112,7 +43,7 @@ impl<'a> TaskService<'a> {
             Err(errors) => errors,
         };
         // Each name may have been unambiguous when an earlier request with the same key was executed.
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         let earlier = self.refuse(caller, errors).await?;
         self.view_with_warnings(caller, created(earlier.accepted)??)
     }
@@ -123,7 +54,7 @@ impl<'a> TaskService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn create_task(self, caller: &Caller, task: ValidatedTask) -> Result<TaskView, ServiceError> {
-        caller.may(Permission::CreateTasks)?;
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
         let paused = task.state == Some(RequestedState::Paused);
         let named = TaskReferences::by(&task.definition);
         let draft = Draft { task: self.fresh_task(), definition: task.definition, paused };
@@ -138,58 +69,10 @@ impl<'a> TaskService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, id)?;
         self.view(caller, id)
-    }
-
-    /// Validates a replacement for a task's definition.
-    ///
-    /// # Errors
-    /// [`ServiceError::Invalid`] with all validation errors, or an error if the task does not exist or the
-    /// caller may not change it.
-    #[boxed('a)]
-    pub async fn check_replacement(
-        self,
-        caller: &Caller,
-        id: TaskId,
-        node: Node<'_>,
-    ) -> Result<ValidatedTask, ServiceError> {
-        let task = self.require_task(caller, id).await?;
-        caller.may_change(&task.owner)?;
-        let names = self.names_in(caller, &[node]).await?;
-        self.check_replacement_among(caller, &task, node, "", &names)
-    }
-
-    /// Like [`TaskService::check_replacement`], for an authorized caller and with task names already resolved.
-    pub(crate) fn check_replacement_among(
-        self,
-        caller: &Caller,
-        task: &Task,
-        node: Node<'_>,
-        pointer: &str,
-        names: &TaskNames,
-    ) -> Result<ValidatedTask, ServiceError> {
-        let once_at = match task.rules.timing {
-            Timing::Once { at, .. } => Some(at),
-            Timing::Recurring | Timing::Unscheduled => None,
-        };
-        let checked = self.check(caller, node, pointer, Purpose::Replace { once_at }, names);
-        let mut checked = checked.map_err(|errors| ServiceError::Invalid { faults: errors })?;
-        let present = task.definition.open_definition()?;
-        restore(&mut checked.definition.action, &present.action);
-        self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
-            |mut errors| {
-                point_into(node, pointer, &mut errors);
-                ServiceError::Invalid { faults: errors }
-            },
-        )?;
-        // A limit may be newer than the task, and applying an unchanged file must still succeed.
-        if checked.definition != present {
-            self.check_offline(caller, &checked.definition, pointer)
-                .map_err(|faults| ServiceError::Invalid { faults })?;
-        }
-        Ok(checked)
     }
 
     /// Replaces a task's definition, and pauses or resumes it if the requested state differs.
@@ -207,8 +90,7 @@ impl<'a> TaskService<'a> {
         expected_version: Option<u32>,
         task: ValidatedTask,
     ) -> Result<TaskView, ServiceError> {
-        let owner = self.require_task(caller, id).await?.owner;
-        caller.may_change(&owner)?;
+        caller.may_change_task(&self.require_task(caller, id).await?)?;
         let named = TaskReferences::by(&task.definition);
         let definition = Box::new(task.definition);
         let update = Intent::UpdateTask { task: id, expected_version, definition };
@@ -244,13 +126,13 @@ impl<'a> TaskService<'a> {
     ) -> Result<(), ServiceError> {
         let intent = Intent::OfTask(id, Request::DeleteTask { task: id, expected_version });
         match self.require_task(caller, id).await {
-            Ok(task) => caller.may_change(&task.owner)?,
+            Ok(task) => caller.may_change_task(&task)?,
             // A delete repeated with the same key gets its original response, although the task is gone by
             // then.
             Err(ServiceError::NoSuchTask)
                 if caller.idempotency.is_some() && self.find_task(caller.tenant(), id).is_none() =>
             {
-                caller.may(Permission::CreateTasks)?
+                caller.may_on_some_tasks(Permission::CreateTasks)?
             }
             Err(error) => return Err(error),
         }
@@ -301,7 +183,7 @@ impl<'a> TaskService<'a> {
         intent: Intent,
     ) -> Result<crate::submit::Committed, ServiceError> {
         let task = self.require_task(caller, id).await?;
-        caller.may_operate(&task.owner)?;
+        caller.may_operate_task(&task)?;
         self.execute(caller, intent).await
     }
 
@@ -328,8 +210,9 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         count: usize,
     ) -> Result<(LocalClock, Vec<DisplayedInstant>), ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, id)?;
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let clock = LocalClock::of(&task.definition.open_definition()?.trigger);

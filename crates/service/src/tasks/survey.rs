@@ -132,7 +132,7 @@ impl<'a> TaskService<'a> {
         order: TaskOrder,
         limit: usize,
     ) -> Result<TaskSurvey, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let mut survey = TaskSurvey { total: Some(0), ..TaskSurvey::default() };
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(survey) };
@@ -168,7 +168,7 @@ impl<'a> TaskService<'a> {
                 });
                 tokio::task::yield_now().await;
             }
-            let is_unfiltered = *filter == TaskFilter::default() && caller.principal.limits.is_none();
+            let is_unfiltered = *filter == TaskFilter::default() && !caller.is_limited();
             survey.total =
                 is_unfiltered.then(|| self.deps.machine.read(|replica| replica.used(tenant).tasks as usize));
         }

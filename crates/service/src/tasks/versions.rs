@@ -48,11 +48,12 @@ impl<'a> TaskService<'a> {
         newest: Option<u32>,
         limit: usize,
     ) -> Result<Vec<DefinitionVersion>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
+        self.access_service().require_readable(caller, id)?;
         let task = self.find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(task.tenant, id).await?;
-        let sees_secrets = caller.may_change(&task.owner).is_ok();
+        let sees_secrets = caller.may_change_task(&task).is_ok();
         let newest = newest.map_or(task.version, |newest| newest.min(task.version));
         let mut found = Vec::new();
         for version in (1..=newest).rev().take(limit) {

@@ -74,7 +74,7 @@ impl TaskService<'_> {
             Fires::of(task, calendars)?.next()
         };
         let mut definition = task.definition.open_definition()?;
-        if caller.may_change(&task.owner).is_err() {
+        if caller.may_change_task(task).is_err() {
             conceal(&mut definition.action);
         }
         Ok(TaskView {

@@ -93,6 +93,9 @@ fn missing_offer(task: &Task, replica: &Replica) -> Option<Wait> {
     })
 }
 
+const THROTTLED_RUN: &str =
+    "further steps wait: the tenant is at its quota of open executions, or at the limit on open steps";
+
 fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
     match (task.phase(), next) {
         (Phase::Paused, _) => Wait::of_task("paused", paused(task)),
@@ -143,6 +146,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
         Stage::Running(grant) if step.is_some() => {
             ("running", format!("attempt {} runs on {}", open.attempts, grant.holder))
         }
+        Stage::RunningSteps { .. } if replica.is_run_throttled(open) => ("running", THROTTLED_RUN.to_owned()),
         Stage::RunningSteps { .. } => {
             ("running", format!("its steps run; {next} (overlap: {})", task.rules.overlap.word()))
         }

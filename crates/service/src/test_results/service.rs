@@ -72,6 +72,9 @@ impl<'a> TestResultService<'a> {
         let row = self.execution_service().execution(caller, id).await?;
         let mut budget = self.budget(1);
         let mut tests = self.load(&row, &mut budget).await?.unwrap_or_default();
+        if self.may_have_results(caller, &row) {
+            self.audit_service().note_execution_read(caller, &row, true);
+        }
         tests.problems = bounded(tests.problems);
         if budget.is_exhausted {
             tests.problems.push("there are more results than one request can read; some are left out".into());
@@ -172,8 +175,9 @@ impl<'a> TestResultService<'a> {
         task: TaskId,
         executions: usize,
     ) -> Result<ExecutionQuery, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
+        self.access_service().require_readable(caller, task)?;
         self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
         Ok(ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(executions.min(EXECUTIONS_MAX)) })
     }

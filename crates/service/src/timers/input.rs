@@ -115,13 +115,11 @@ pub(super) fn timer(
     })
 }
 
-/// Yields between timers, because their schemas can be expensive.
-pub(super) async fn bulk(body: Node<'_>, declared: &Declared) -> Result<Vec<NewTimer>, Vec<ValidationError>> {
+pub(super) fn bulk(body: Node<'_>, declared: &Declared) -> Result<Vec<NewTimer>, Vec<ValidationError>> {
     let (mut errors, mut keys, mut timers) = (ValidationErrors::default(), BTreeSet::new(), Vec::new());
     for item in
         Field::new(body, "").elements_up_to(BULK_TIMERS_MAX, "timers", &mut errors).unwrap_or_default()
     {
-        tokio::task::consume_budget().await;
         let Some(BulkTimer { key, r#in, at, max_delay, parameters }) = BulkTimer::read(&item, &mut errors)
         else {
             continue;

@@ -59,12 +59,11 @@ impl<'a> TimerService<'a> {
         key: &str,
         body: Node<'_>,
     ) -> Result<(bool, Timer), ServiceError> {
-        let read = |declared: Declared| input::timer(key, body, &declared).map_err(invalid);
-        let new = match self.declared(caller, task).await.and_then(read) {
+        let new = match self.read_timer(caller, task, key, body).await {
             // This node may not have applied the task's last change yet.
             Err(ServiceError::Invalid { .. } | ServiceError::Rejected(_)) => {
                 self.barrier().await?;
-                self.declared(caller, task).await.and_then(read)?
+                self.read_timer(caller, task, key, body).await?
             }
             new => new?,
         };
@@ -98,7 +97,11 @@ impl<'a> TimerService<'a> {
         body: Node<'_>,
     ) -> Result<TimerCounts, ServiceError> {
         self.barrier().await?;
-        let timers = input::bulk(body, &self.declared(caller, task).await?).await.map_err(invalid)?;
+        let declared = self.declared(caller, task).await?;
+        let timers = self
+            .validate(caller, body, true, move |body| input::bulk(body, &declared))
+            .await
+            .map_err(invalid)?;
         let (total, mut replaced) = (timers.len(), 0);
         let mut of_part = caller.clone();
         for (number, part) in parts(timers).into_iter().enumerate() {
@@ -120,7 +123,7 @@ impl<'a> TimerService<'a> {
     #[boxed('a)]
     pub async fn cancel_timer(self, caller: &Caller, task: TaskId, key: &str) -> Result<(), ServiceError> {
         let found = self.task_service().require_task(caller, task).await?;
-        caller.may_operate(&found.owner)?;
+        caller.may_operate_task(&found)?;
         input::check_key(key)
             .map_err(|detail| invalid(vec![ValidationError { pointer: "/key".into(), detail }]))?;
         self.require_format(FORMAT, "timers").await?;
@@ -190,7 +193,7 @@ impl<'a> TimerService<'a> {
         task: TaskId,
         read: impl FnOnce(&Arc<PendingTimers>) -> T,
     ) -> Result<T, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let tenant = self.task_service().require_task(caller, task).await?.tenant;
         Ok(self
@@ -200,10 +203,24 @@ impl<'a> TimerService<'a> {
             .unwrap_or_default())
     }
 
+    async fn read_timer(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        key: &str,
+        body: Node<'_>,
+    ) -> Result<NewTimer, ServiceError> {
+        let (declared, key) = (self.declared(caller, task).await?, key.to_owned());
+        let is_slow = crate::offloading::are_slow_values(&declared, body);
+        self.validate(caller, body, is_slow, move |body| input::timer(&key, body, &declared))
+            .await
+            .map_err(invalid)
+    }
+
     /// The parameters of a task whose timers the caller may set.
     async fn declared(self, caller: &Caller, task: TaskId) -> Result<Declared, ServiceError> {
         let task = self.task_service().require_task(caller, task).await?;
-        caller.may_operate(&task.owner)?;
+        caller.may_operate_task(&task)?;
         if !task.rules.has_timers {
             return Err(rejected(TimerRejection::WrongTrigger));
         }

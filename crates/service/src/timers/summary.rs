@@ -38,7 +38,7 @@ impl<'a> TimerService<'a> {
         after: Option<TaskId>,
         limit: usize,
     ) -> Result<(Vec<TaskId>, bool), ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         Ok(self.deps.machine.read(|replica| {
             let Some(tenant) = replica.tenant_number(caller.tenant()) else { return (Vec::new(), false) };
@@ -60,7 +60,7 @@ impl<'a> TimerService<'a> {
     /// # Errors
     /// [`ServiceError`]: denied.
     pub fn summary(self, caller: &Caller, task: TaskId) -> Result<Option<TimerSummary>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         Ok(self.deps.machine.read(|replica| {
             let task = replica.task(replica.tenant_number(caller.tenant())?, task)?;
             let pending = replica.pending_timers(task.tenant, task.id);

@@ -16,6 +16,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
+use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{
     Approval, ApprovalDecision, ApprovalSubject, Plan, WorkflowRejection, WorkflowRequest,
@@ -26,6 +27,7 @@ use serde::Deserialize;
 
 use super::WorkflowService;
 use super::approval_input::DecisionInput;
+use crate::access::approvers::{has_role, vouched_roles};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
@@ -94,7 +96,11 @@ pub struct WaitingApproval {
     /// The run's parameters as JSON text.
     pub parameters: String,
     tenant: TenantId,
-    owner: Arc<str>,
+    stored_task: Task,
+    /// The roles that count for the caller who read it.
+    approver_roles: Vec<Role>,
+    /// Whether that caller, or the creator of their API key, requested the run.
+    is_own_request: bool,
     position: u16,
     plan: Arc<Plan>,
     /// Its digests, except for that of the artifacts.
@@ -127,6 +133,19 @@ impl WaitingApproval {
         let rules = replica.approval_of(open)?.clone();
         let task = replica.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;
         let (state, whole) = replica.workflow_run(run).zip(replica.execution(run))?;
+        let subject: Arc<str> = caller.principal.subject.as_str().into();
+        let granted = caller
+            .grants_on(task.into())
+            .filter(|grant| grant.is_vouched)
+            .filter_map(|grant| grant.role.clone());
+        let mut approver_roles = vouched_roles(replica, &caller.principal);
+        approver_roles.extend(granted);
+        if replica
+            .security()
+            .is_disabled(open.tenant, replica.security().person_behind(open.tenant, &subject))
+        {
+            approver_roles.clear();
+        }
         Some(Self {
             id: open.id,
             run,
@@ -140,7 +159,9 @@ impl WaitingApproval {
             rules,
             parameters: whole.parameters().unwrap_or("{}").to_owned(),
             tenant: open.tenant,
-            owner: task.owner.clone(),
+            stored_task: task.clone(),
+            approver_roles,
+            is_own_request: replica.is_requester(open.tenant, state.requesters(), &subject),
             position,
             plan: state.plan().clone(),
             subject: replica.approval_subject(open, Hash::default())?,
@@ -159,24 +180,31 @@ impl WaitingApproval {
     /// [`ServiceError`], which says what the caller lacks.
     pub fn may_decide(&self, caller: &Caller, is_granted: bool) -> Result<(), ServiceError> {
         match &self.rules.role {
-            None => caller.may_operate(&self.owner)?,
-            Some(role) if has_role(&caller.principal.roles, role) => {}
+            None => caller.may_operate_task(&self.stored_task)?,
+            Some(role) if has_role(&self.approver_roles, role) => {}
+            Some(role) if caller.principal.roles.iter().any(|own| names_role(own, role)) => {
+                let reason = format!(
+                    "deciding this approval requires the role `{}`, which an API key or a grant has only from a creator \
+                     who had it and is not disabled",
+                    shown(role)
+                );
+                return Err(ServiceError::Forbidden { reason });
+            }
             Some(role) => return Err(ApprovalError::RoleRequired { role: role.clone() }.into()),
         }
-        let is_requester = self.requesters.iter().any(|requester| **requester == caller.principal.subject);
-        if is_granted && self.rules.not_requester && is_requester {
+        if is_granted && self.rules.not_requester && self.is_own_request {
             return Err(Rejection::Workflow(WorkflowRejection::OwnRequest, Since).into());
         }
         Ok(())
     }
 }
 
-/// A tenant's built-in roles include the lower ones. Every other role is only held by name, so that an
-/// administrator is not also the release manager.
-fn has_role(roles: &[Role], required: &str) -> bool {
-    let ranked = [Role::Viewer, Role::Editor, Role::Operator, Role::Admin];
-    let sufficient: Vec<&Role> = ranked.iter().skip_while(|role| role.name() != required).collect();
-    roles.iter().any(|role| role.name() == required || sufficient.contains(&role))
+/// Whether a role has this name, in the tenant or on labels.
+fn names_role(role: &Role, name: &str) -> bool {
+    match role {
+        Role::Granted(granted) => granted.role.as_ref().is_some_and(|role| role.name() == name),
+        role => role.name() == name,
+    }
 }
 
 /// The response to a decision on an execution that does not wait. Repeating one's own decision succeeds.
@@ -214,7 +242,7 @@ impl<'a> WorkflowService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn waiting_approvals(self, caller: &Caller) -> Result<Vec<WaitingApproval>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let mut waiting: Vec<WaitingApproval> = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant());
@@ -237,7 +265,11 @@ impl<'a> WorkflowService<'a> {
         // The read models must have the end of every step that the state had when the approvals were read.
         let applied = self.await_history(Consistency::Local).await?;
         self.await_folded(applied).await?;
-        approvals.into_iter().map(|approval| self.review(approval)).collect()
+        let mut reviews = Vec::new();
+        for approval in approvals {
+            reviews.push(self.review(approval).await?);
+        }
+        Ok(reviews)
     }
 
     /// Returns one waiting approval.
@@ -250,7 +282,7 @@ impl<'a> WorkflowService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<ApprovalReview, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let approval = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
@@ -259,7 +291,7 @@ impl<'a> WorkflowService<'a> {
         if let Some(review) = self.review_approvals(approval.into_iter().collect()).await?.pop() {
             return Ok(review);
         }
-        self.execution_service().find_execution(caller, id)?;
+        self.execution_service().find_readable_execution(caller, id)?;
         Err(NOT_WAITING.into())
     }
 
@@ -305,8 +337,8 @@ impl<'a> WorkflowService<'a> {
         Ok(self.execute(caller, Intent::Shared(request)).await?.index)
     }
 
-    fn review(self, approval: WaitingApproval) -> Result<ApprovalReview, ServiceError> {
-        let rows = self.step_rows(approval.tenant, approval.run)?;
+    async fn review(self, approval: WaitingApproval) -> Result<ApprovalReview, ServiceError> {
+        let rows = self.read_step_rows(approval.tenant, approval.run).await?;
         let mut executions = BTreeMap::new();
         let mut kept = Vec::new();
         for row in &rows {
@@ -326,30 +358,5 @@ impl<'a> WorkflowService<'a> {
             Some(ReviewedArtifact { covered, execution })
         });
         Ok(ApprovalReview { artifacts: artifacts.collect(), approval, subject })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use escapement_security::CustomRole;
-
-    use super::*;
-
-    #[test]
-    fn only_the_built_in_roles_of_a_tenant_include_lower_ones() {
-        let custom = CustomRole { name: "releaser".into(), permissions: Permission::ALL.to_vec() };
-        let roles: Vec<Role> = Role::BUILT_IN.into_iter().chain([Role::Custom(Arc::new(custom))]).collect();
-        let holders = |required: &str| -> Vec<&str> {
-            roles
-                .iter()
-                .filter(|role| has_role(std::slice::from_ref(role), required))
-                .map(Role::name)
-                .collect()
-        };
-        assert_eq!(holders("viewer"), ["viewer", "editor", "operator", "admin"]);
-        assert_eq!(holders("operator"), ["operator", "admin"]);
-        assert_eq!(holders("cluster-admin"), ["cluster-admin"]);
-        assert_eq!(holders("releaser"), ["releaser"]);
-        assert!(holders("operater").is_empty());
     }
 }

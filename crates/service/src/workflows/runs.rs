@@ -8,7 +8,7 @@ use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::{RUN_ORIGINS_SINCE, StepOutcome, tasks_document};
 use escapement_domain::response::Rejection;
@@ -100,10 +100,10 @@ impl<'a> WorkflowService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn run_of_chain(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let first = self.first_of_run(caller, id)?;
-        self.run_view(first)
+        self.run_view(caller, first).await
     }
 
     /// Cancels a run's open executions and prevents further steps.
@@ -114,10 +114,10 @@ impl<'a> WorkflowService<'a> {
     pub async fn cancel_run(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
         self.await_history(caller.consistency).await?;
         let first = self.first_of_run(caller, id)?;
-        self.execution_service().may_operate(caller, first.task)?;
+        self.may_control_run(caller, &first).await?;
         let committed = self.execute(caller, Intent::Shared(Request::CancelRun { run: id })).await?;
         let first = self.task_service().recorded_execution(caller, committed.index, id).await?;
-        self.run_view(first)
+        self.run_view(caller, first).await
     }
 
     /// Resumes a run from its failed or cancelled steps.
@@ -128,8 +128,8 @@ impl<'a> WorkflowService<'a> {
     pub async fn retry_run(self, caller: &Caller, id: ExecutionId) -> Result<RunView, ServiceError> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
         let first = self.first_of_run(caller, id)?;
-        self.execution_service().may_operate(caller, first.task)?;
-        let rows = self.rows_of_run(first)?;
+        self.may_control_run(caller, &first).await?;
+        let rows = self.rows_of_run(caller, first).await?;
         // A retry repeated with its idempotency key gets its original response, whatever the run's status is
         // now.
         if caller.idempotency.is_none() {
@@ -150,28 +150,79 @@ impl<'a> WorkflowService<'a> {
         }
         for step in recalled.steps.iter_mut().filter(|step| step.ended.status != Status::Succeeded) {
             if let Some(row) = rows.last.get(&step.ended.task) {
-                step.ended.workflow = self.recalled_workflow(row, None).await?;
+                step.ended.workflow = self.recalled_workflow(caller, row, None).await?;
             }
         }
         let committed = self.execute(caller, Intent::Shared(Request::RetryRun(Box::new(recalled)))).await?;
         let first = self.task_service().recorded_execution(caller, committed.index, id).await?;
-        self.run_view(first)
+        self.run_view(caller, first).await
+    }
+
+    /// Requires the right to cancel or retry a whole run, which affects every task in it that has not succeeded.
+    pub(super) async fn may_control_run(
+        self,
+        caller: &Caller,
+        first: &Arc<ExecutionRow>,
+    ) -> Result<(), ServiceError> {
+        self.execution_service().may_control(caller, first)?;
+        // Cancelling a workflow that is a step of a chain leaves the chain alone.
+        if first.follows() || caller.may(Permission::OperateTasks).is_ok() {
+            return Ok(());
+        }
+        let mut members = self.deps.machine.read(|replica| {
+            let open = replica.chains().run(first.id).into_iter().flat_map(|run| run.tasks());
+            replica
+                .chains()
+                .graph()
+                .members(first.tenant, first.task)
+                .into_iter()
+                .chain(open)
+                .collect::<BTreeSet<_>>()
+        });
+        let rows = self.rows_of_run(caller, first.clone()).await?;
+        members.extend(rows.last.keys());
+        for task in members.into_iter().filter(|task| *task != first.task) {
+            let row = rows.last.get(&task);
+            let is_allowed = match row {
+                Some(row) => {
+                    row.status == Status::Succeeded
+                        || self.execution_service().may_control(caller, row).is_ok()
+                }
+                None => caller
+                    .may_start_task(self.task_service().find_task(caller.tenant(), task).as_ref())
+                    .is_ok(),
+            };
+            if !is_allowed {
+                let is_visible = self.access_service().require_readable(caller, task).is_ok();
+                let name = self
+                    .task_name(caller.tenant(), task)
+                    .filter(|_| is_visible)
+                    .unwrap_or_else(|| task.to_string());
+                let reason = format!(
+                    "the run includes the task `{name}`, which you may not operate: ask an operator, or use `escapement \
+                     execution cancel` or `execution retry` on the executions of your own tasks"
+                );
+                return Err(ServiceError::Forbidden { reason });
+            }
+        }
+        Ok(())
     }
 
     /// Reconstructs the run that continues when an execution is retried; `None` if the execution is not part
     /// of a chain.
-    pub(crate) fn recalled_run_of(
+    pub(crate) async fn recalled_run_of(
         self,
-        tenant: TenantId,
+        caller: &Caller,
         row: &ExecutionRow,
         as_of: u64,
     ) -> Result<Option<RecalledRun>, ServiceError> {
+        let tenant = row.tenant;
         let awaited = |replica: &Replica| replica.chains().graph().is_awaited(tenant, row.task);
         if !row.follows() && !self.deps.machine.read(awaited) {
             return Ok(None);
         }
         let Some(first) = self.deps.read_models.execution(tenant, row.run())? else { return Ok(None) };
-        self.recalled(&self.rows_of_run(first)?, as_of).map(Some)
+        self.recalled(&self.rows_of_run(caller, first).await?, as_of).map(Some)
     }
 
     /// The skip of a step of a chain; `None` for other executions, and while the cluster's format cannot hold it.
@@ -217,11 +268,20 @@ impl<'a> WorkflowService<'a> {
 
     /// The execution that started a run of the caller's tenant.
     fn first_of_run(self, caller: &Caller, id: ExecutionId) -> Result<Arc<ExecutionRow>, ServiceError> {
-        let first = self.execution_service().find_execution(caller, id).ok().filter(|row| !row.follows());
+        let first =
+            self.execution_service().find_readable_execution(caller, id).ok().filter(|row| !row.follows());
         first.ok_or(ServiceError::NoSuchRun)
     }
 
-    fn rows_of_run(self, first: Arc<ExecutionRow>) -> Result<RunExecutions, ServiceError> {
+    async fn rows_of_run(
+        self,
+        caller: &Caller,
+        first: Arc<ExecutionRow>,
+    ) -> Result<RunExecutions, ServiceError> {
+        self.offload(caller.tenant(), |service| service.workflow_service().read_rows_of_run(first)).await
+    }
+
+    fn read_rows_of_run(self, first: Arc<ExecutionRow>) -> Result<RunExecutions, ServiceError> {
         let mut last: BTreeMap<TaskId, Arc<ExecutionRow>> = BTreeMap::new();
         let mut query = ExecutionQuery { run: Some(first.id), ..ExecutionQuery::newest(PAGE) };
         loop {
@@ -263,8 +323,8 @@ impl<'a> WorkflowService<'a> {
         }
     }
 
-    fn run_view(self, first: Arc<ExecutionRow>) -> Result<RunView, ServiceError> {
-        let rows = self.rows_of_run(first)?;
+    async fn run_view(self, caller: &Caller, first: Arc<ExecutionRow>) -> Result<RunView, ServiceError> {
+        let rows = self.rows_of_run(caller, first).await?;
         let tenant = rows.first.tenant;
         let first_task = rows.first.task;
         let mut links: BTreeMap<TaskId, Option<Arc<After>>> = self.deps.machine.read(|replica| {
@@ -282,6 +342,7 @@ impl<'a> WorkflowService<'a> {
             row: rows.last.get(&task).cloned(),
             after: links.get(&task).cloned().flatten().map_or_else(Vec::new, |after| after.tasks.clone()),
         };
+        let is_visible = |task: &TaskId| self.access_service().require_readable(caller, *task).is_ok();
         let finished = rows.last.values().filter_map(|row| row.finished_at).max();
         Ok(RunView {
             id: rows.first.id,
@@ -289,7 +350,7 @@ impl<'a> WorkflowService<'a> {
             status,
             started_at: rows.first.fired_at,
             finished_at: finished.filter(|_| status != RunStatus::Running),
-            steps: in_order(&links).into_iter().map(step).collect(),
+            steps: in_order(&links).into_iter().filter(is_visible).map(step).collect(),
         })
     }
 

@@ -19,6 +19,8 @@ use utoipa::ToSchema;
 
 use super::WorkflowService;
 use super::steps::{HostsByStep, WholeRun, WorkflowStep};
+use crate::access::steps::StepUse;
+use crate::access::task_rights::OwnedTask;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::executions::service::reopening;
@@ -55,7 +57,7 @@ impl<'a> WorkflowService<'a> {
             self.retry_run(caller, id).await?;
             return self.whole_run(caller, id).await;
         }
-        self.execution_service().may_operate(caller, row.task)?;
+        self.execution_service().may_control(caller, &row)?;
         let from = match from {
             Some(name) => Ok(Some(self.step_named(&row, name).await?)),
             None if matches!(row.status, Status::Succeeded | Status::Skipped) => {
@@ -76,13 +78,14 @@ impl<'a> WorkflowService<'a> {
         as_of: u64,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let run = self.row_of_run(caller, step.run())?;
-        let from = self.start_of_retry(&run, step, is_forced);
+        let from = self.start_of_retry(caller, &run, step, is_forced).await;
         self.reopen_workflow(caller, &run, from, as_of).await
     }
 
     /// Where a run continues when one of its steps is retried.
-    fn start_of_retry(
+    async fn start_of_retry(
         self,
+        caller: &Caller,
         run: &ExecutionRow,
         row: &ExecutionRow,
         is_forced: bool,
@@ -91,7 +94,7 @@ impl<'a> WorkflowService<'a> {
         if row.status == Status::Succeeded {
             return Err(ServiceError::Rejected(Rejection::WrongStatus { status: row.status }));
         }
-        let steps = self.steps_of(run, None)?;
+        let steps = self.steps_of(caller, run, None).await?;
         let step = steps.iter().find(|step| step.position == position);
         let current =
             step.and_then(|step| item.and_then(|item| step.items.get(&item)).or(step.rows().next()));
@@ -138,7 +141,7 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let prepared = match from {
             _ if !run.status.is_final() => Err(ServiceError::Rejected(Rejection::RunOpen)),
-            Ok(from) => self.workflow_reopening(run, from, as_of).await,
+            Ok(from) => self.workflow_reopening(caller, run, from, as_of).await,
             Err(refusal) => Err(refusal),
         };
         let (request, refusal) = match prepared {
@@ -159,6 +162,7 @@ impl<'a> WorkflowService<'a> {
 
     async fn workflow_reopening(
         self,
+        caller: &Caller,
         run: &ExecutionRow,
         from: Option<RetryFrom>,
         as_of: u64,
@@ -169,24 +173,48 @@ impl<'a> WorkflowService<'a> {
         }
         let request = Reopening {
             cause: self.cause_of(run)?,
-            run: self.recalled_run_of(run.tenant, run, as_of)?.map(Box::new),
-            workflow: self.recalled_workflow(run, from).await?,
+            run: self.recalled_run_of(caller, run, as_of).await?.map(Box::new),
+            workflow: self.recalled_workflow(caller, run, from).await?,
             ..reopening(run, as_of)
         };
         check_size(codec::encode(&request).len())?;
         Ok(request)
     }
 
+    /// A retry runs the definition with which the run started, whatever the task has become since.
+    fn may_run_again(
+        self,
+        caller: &Caller,
+        run: &ExecutionRow,
+        definition: &Sealed,
+    ) -> Result<(), ServiceError> {
+        let Some(task) = self.task_service().find_task(caller.tenant(), run.task) else { return Ok(()) };
+        let definition = definition.open_definition()?;
+        let refused = self.access_service().refused_steps(caller, StepUse::Run, &task.owner, &definition, "");
+        let ungranted = caller.may_start_task(OwnedTask::written(&task.owner, &definition)).err();
+        let detail = refused.first().map(|error| format!("{}: {}", error.pointer, error.detail));
+        let Some(detail) = detail.or(ungranted.map(|_| "your grants do not cover its labels".into())) else {
+            return Ok(());
+        };
+        let version = run.task_version;
+        let reason = format!(
+            "a retry would run version {version} of the task, which you may not use ({detail}); start a new run"
+        );
+        Err(ServiceError::Forbidden { reason })
+    }
+
     /// The value of [`Reopening::workflow`] for an execution; `None` unless it ran as a workflow and has ended.
     pub(crate) async fn recalled_workflow(
         self,
+        caller: &Caller,
         run: &ExecutionRow,
         from: Option<RetryFrom>,
     ) -> Result<Option<Box<RecalledWorkflow>>, ServiceError> {
         let Some(workflow) = run.workflow.as_ref().filter(|_| run.status.is_final()) else { return Ok(None) };
         let definition = self.definition_of_run(run).await?.ok_or_else(|| definition_is_gone(run))?;
+        self.may_run_again(caller, run, &definition)?;
         let plan = Plan::of_sealed(&definition);
-        let steps = self.steps_of(run, Some(&plan))?;
+        let steps = self.steps_of(caller, run, Some(&plan)).await?;
         // A round that has started decides every step before it ends.
         let is_decided = run.attempt == workflow.round;
         let was_stopped = matches!(run.status, Status::Cancelled | Status::TimedOut);
@@ -199,7 +227,12 @@ impl<'a> WorkflowService<'a> {
             Some(_) => step.rows().next().is_none(),
         };
         let has_hosts = plan.steps.iter().any(|step| step.each_host.is_some());
-        let hosts = if has_hosts { self.hosts_by_step(run)? } else { HostsByStep::new() };
+        let own = run.clone();
+        let hosts = if has_hosts {
+            self.offload(caller.tenant(), move |it| it.workflow_service().hosts_by_step(&own)).await?
+        } else {
+            HostsByStep::new()
+        };
         // Hosts are recalled by position, so a gap would assign the successes to other hosts.
         let lacks_hosts = |step: &&WorkflowStep| {
             hosts

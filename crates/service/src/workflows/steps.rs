@@ -10,18 +10,19 @@ use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
-use escapement_domain::event::SkipReason;
+use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{Plan, PlannedStep, When};
+use escapement_domain::workflow::{Plan, PlannedStep, When, WorkflowEvent};
 use escapement_security::Permission;
 
 use super::WorkflowService;
 use super::runs::{RunStatus, RunView};
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::{ExecutionQuery, ExecutionRow};
+use crate::read_models::{EventQuery, ExecutionQuery, ExecutionRow};
 
 /// Executions of a run read per page.
 const PAGE: usize = 5_000;
@@ -164,14 +165,14 @@ impl<'a> WorkflowService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<Option<WorkflowView>, ServiceError> {
-        caller.may(Permission::Read)?;
+        caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let row = self.row_of_run(caller, id)?;
         if !self.is_workflow(&row) {
             return Ok(None);
         }
         let plan = self.plan_of(&row).await?;
-        let steps = self.steps_of(&row, plan.as_deref())?;
+        let steps = self.steps_of(caller, &row, plan.as_deref()).await?;
         Ok(Some(WorkflowView { task_name: self.task_name(caller.tenant(), row.task), row, steps }))
     }
 
@@ -186,7 +187,7 @@ impl<'a> WorkflowService<'a> {
         if !self.is_workflow(&row) {
             return Ok(WholeRun { run: self.cancel_run(caller, id).await?, workflow: None });
         }
-        self.execution_service().may_operate(caller, row.task)?;
+        self.may_control_run(caller, &row).await?;
         let committed = self.execute(caller, Intent::Shared(Request::CancelRun { run: id })).await?;
         self.await_folded(committed.index).await?;
         self.whole_run(caller, id).await
@@ -206,6 +207,16 @@ impl<'a> WorkflowService<'a> {
         Ok(self.counted_rows(&run)?.into_values().collect())
     }
 
+    /// As [`Self::step_rows`], on another thread.
+    pub(crate) async fn read_step_rows(
+        self,
+        tenant: TenantId,
+        run: ExecutionId,
+    ) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
+        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        self.offload(&name, move |service| service.workflow_service().step_rows(tenant, run)).await
+    }
+
     /// The workflow as it was when a run started. `None` if the execution is no workflow, or if the task has
     /// changed and the event with that version of its definition was pruned.
     ///
@@ -219,6 +230,27 @@ impl<'a> WorkflowService<'a> {
             return Ok(open);
         }
         Ok(self.definition_of_run(run).await?.map(|definition| Arc::new(Plan::of_sealed(&definition))))
+    }
+
+    /// A row with its whole matrix item, if it has an abbreviated one and the event with the values is still there.
+    pub(crate) fn with_whole_item(self, row: &ExecutionRow) -> Option<Arc<ExecutionRow>> {
+        let binding = row.binding.as_ref()?;
+        let sequence = binding.matrix_record?;
+        let query = EventQuery { after: sequence.saturating_sub(1), limit: 1, from: None, to: None };
+        let page = self.deps.read_models.events(row.tenant, &query).ok()?;
+        let record = page.records.first().filter(|record| record.header.sequence == sequence)?;
+        let matrix = match (&record.event, row.occurrence) {
+            (
+                Event::Workflow(WorkflowEvent::MatrixExpanded { matrix, .. }, _),
+                Occurrence::Step { item, .. },
+            ) => Some(Sealed::in_clear(matrix.item(item?).into_bytes())),
+            (Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. }, _) => {
+                binding.as_ref()?.matrix.clone()
+            }
+            _ => return None,
+        };
+        let binding = Some(Arc::new(Binding { matrix, matrix_record: None, ..(**binding).clone() }));
+        Some(Arc::new(ExecutionRow { binding, ..row.clone() }))
     }
 
     /// The definition with which a run started, unless it was pruned.
@@ -261,7 +293,7 @@ impl<'a> WorkflowService<'a> {
         caller: &Caller,
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        match self.execution_service().find_execution(caller, id) {
+        match self.execution_service().find_readable_execution(caller, id) {
             Err(ServiceError::NoSuchExecution) => Err(ServiceError::NoSuchRun),
             found => found,
         }
@@ -280,8 +312,9 @@ impl<'a> WorkflowService<'a> {
     }
 
     /// The steps of a run. Without its plan, they are those that have an execution.
-    pub(super) fn steps_of(
+    pub(super) async fn steps_of(
         self,
+        caller: &Caller,
         run: &ExecutionRow,
         plan: Option<&Plan>,
     ) -> Result<Vec<WorkflowStep>, ServiceError> {
@@ -302,7 +335,10 @@ impl<'a> WorkflowService<'a> {
         let all = (0..).zip(plan.iter().flat_map(|plan| &plan.steps));
         let mut steps: BTreeMap<u16, WorkflowStep> =
             all.map(|(position, step)| (position, unreached(position, step.name.clone()))).collect_tree();
-        for ((position, item), row) in self.counted_rows(run)? {
+        let own = run.clone();
+        for ((position, item), row) in
+            self.offload(caller.tenant(), move |it| it.workflow_service().counted_rows(&own)).await?
+        {
             let name = || row.step_name().unwrap_or_default().into();
             let step = steps.entry(position).or_insert_with(|| unreached(position, name()));
             match item {

@@ -448,6 +448,23 @@ class Operations:
             "cursor": cursor, "consistency": consistency})
 
     @Operation
+    def list_grants(self, *, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.ListGrant]:
+        """Lists grants by name."""
+        return Call("GET", "/api/grants", query={"limit": limit, "cursor": cursor, "consistency": consistency})
+
+    @Operation
+    def revoke_grant(self, name: str, *, idempotency_key: str | None = None) -> Call[None]:
+        """Revokes a grant. Runs that were started with it continue."""
+        return Call("DELETE", "/api/grants/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def put_grant(self, name: str, body: m.WantedGrant, *, idempotency_key: str | None = None) -> Call[m.Grant]:
+        """Gives a user, an API key or a group a role on the tasks that have certain labels."""
+        return Call("PUT", "/api/grants/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key},
+            body=body)
+
+    @Operation
     def list_hooks(self, *, limit: int | None = None, cursor: str | None = None,
         consistency: str | None = None) -> Call[m.ListHook]:
         """Lists hooks by name."""

@@ -133,6 +133,8 @@ FormerCompletion = TypedDict("FormerCompletion", {"error": NotRequired[Any], "fa
     "failure": NotRequired["FormerCompletionFailure"], "lease_token": NotRequired[Any], "outcome": NotRequired[Any],
     "result": NotRequired[Any], "retry_after": NotRequired[Any]})
 FormerCompletionFailure = TypedDict("FormerCompletionFailure", {"class": NotRequired[Any], "code": NotRequired[Any]})
+Grant = TypedDict("Grant", {"labels": dict[str, str], "name": str, "role": str, "subject": str, "updated_at": str,
+    "updated_by": str})
 Health = TypedDict("Health", {"status": str})
 Heartbeat = TypedDict("Heartbeat", {"lease_token": str})
 Held = TypedDict("Held", {"execution_id": str, "task_id": str})
@@ -156,7 +158,8 @@ Instant = TypedDict("Instant", {"at": str, "execution_id": str | None, "executio
     "reason": str | None, "settled_at": str | None, "status": str})
 IntervalTrigger = TypedDict("IntervalTrigger", {"anchor": NotRequired[str | None], "every": str,
     "type": Literal['interval']})
-JoinToken = TypedDict("JoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "uses": int})
+JoinToken = TypedDict("JoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
+    "uses": int})
 JoinedAgent = TypedDict("JoinedAgent", {"name": str, "tenant": str})
 LastExecution = TypedDict("LastExecution", {"finished_at": str, "id": str, "scheduled_at": str, "status": "Status"})
 LeaseExtension = TypedDict("LeaseExtension", {"cancel": bool, "lease_ms": int, "lease_until": str})
@@ -195,6 +198,7 @@ ListDisabledUser = TypedDict("ListDisabledUser", {"items": "list[DisabledUser]",
     "next_cursor": NotRequired[str | None]})
 ListEvent = TypedDict("ListEvent", {"items": "list[Event]", "next_cursor": NotRequired[str | None]})
 ListExecution = TypedDict("ListExecution", {"items": "list[Execution]", "next_cursor": NotRequired[str | None]})
+ListGrant = TypedDict("ListGrant", {"items": "list[Grant]", "next_cursor": NotRequired[str | None]})
 ListHook = TypedDict("ListHook", {"items": "list[Hook]", "next_cursor": NotRequired[str | None]})
 ListJoinToken = TypedDict("ListJoinToken", {"items": "list[JoinToken]", "next_cursor": NotRequired[str | None]})
 ListLeased = TypedDict("ListLeased", {"items": "list[Leased]", "next_cursor": NotRequired[str | None]})
@@ -241,8 +245,8 @@ MoveTarget = TypedDict("MoveTarget", {"to": str})
 NewApiKey = TypedDict("NewApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
     "queues": list[str], "roles": list[str], "token": str})
-NewJoinToken = TypedDict("NewJoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "uses": int,
-    "token": str})
+NewJoinToken = TypedDict("NewJoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
+    "uses": int, "token": str})
 NewNode = TypedDict("NewNode", {"api": str, "id": int, "peer": str})
 Node = TypedDict("Node", {"answers": bool, "api": str, "applied": int | None, "clock_offset_ms": int | None,
     "disk": "Disk | None", "drained": bool, "history_complete": bool | None, "id": int, "lag": int | None, "peer": str,
@@ -424,8 +428,9 @@ WantedApiKey = TypedDict("WantedApiKey", {"calls": NotRequired[list[str]], "expi
     "host_labels": NotRequired[dict[str, str]], "labels": NotRequired[dict[str, str]], "name": str,
     "queues": NotRequired[list[str]], "roles": list[str]})
 WantedDecision = TypedDict("WantedDecision", {"comment": NotRequired[str | None], "digest": NotRequired[str | None]})
+WantedGrant = TypedDict("WantedGrant", {"labels": dict[str, str], "role": str, "subject": str})
 WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | None],
-    "labels": NotRequired[dict[str, str]], "uses": NotRequired[int | None]})
+    "labels": NotRequired[dict[str, str]], "names": NotRequired[list[str]], "uses": NotRequired[int | None]})
 WantedLegalHold = TypedDict("WantedLegalHold", {"reason": str, "task_id": NotRequired[str | None]})
 WebhookChannel = TypedDict("WebhookChannel", {"secret": NotRequired[str | None], "type": Literal['webhook'],
     "url": str})

@@ -1286,6 +1286,50 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/grants": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists grants by name.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        get: operations["list_grants"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/grants/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Gives a user, an API key or a group a role on the tasks that have certain labels.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        put: operations["put_grant"];
+        post?: never;
+        /**
+         * Revokes a grant. Runs that were started with it continue.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        delete: operations["revoke_grant"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/hooks": {
         parameters: {
             query?: never;
@@ -4543,6 +4587,23 @@ export interface components {
          * @enum {string}
          */
         Gap: "cron" | "skip" | "shift";
+        /** @description A role on the tasks that have certain labels. */
+        Grant: {
+            /** @description The role applies to the tasks that have all of these labels. */
+            labels: {
+                [key: string]: string;
+            };
+            /** @description The name, from the path. */
+            name: string;
+            /** @description The role. */
+            role: string;
+            /** @description A user's `sub`, `key:NAME` for an API key, or `group:NAME` for a group of the identity provider. */
+            subject: string;
+            /** @description When it was last changed. */
+            updated_at: string;
+            /** @description Who did it. */
+            updated_by: string;
+        };
         /** @description A node's health. */
         Health: {
             /** @description `ok` or `ready`. */
@@ -4809,6 +4870,8 @@ export interface components {
             labels: {
                 [key: string]: string;
             };
+            /** @description The names that they may have; empty if it fixes none. */
+            names: string[];
             /**
              * Format: int32
              * @description How many more agents may join with it.
@@ -5499,6 +5562,28 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description A page of a list. */
+        List_Grant: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The role applies to the tasks that have all of these labels. */
+                labels: {
+                    [key: string]: string;
+                };
+                /** @description The name, from the path. */
+                name: string;
+                /** @description The role. */
+                role: string;
+                /** @description A user's `sub`, `key:NAME` for an API key, or `group:NAME` for a group of the identity provider. */
+                subject: string;
+                /** @description When it was last changed. */
+                updated_at: string;
+                /** @description Who did it. */
+                updated_by: string;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
         List_Hook: {
             /** @description The items on this page. */
             items: {
@@ -5548,6 +5633,8 @@ export interface components {
                 labels: {
                     [key: string]: string;
                 };
+                /** @description The names that they may have; empty if it fixes none. */
+                names: string[];
                 /**
                  * Format: int32
                  * @description How many more agents may join with it.
@@ -8123,7 +8210,7 @@ export interface components {
             /** @description The queues that the key may lease from. A key with queues or labels can access nothing else. */
             queues?: string[];
             /**
-             * @description The key's roles, which may not grant more than its creator has.
+             * @description The key's roles, which may not grant more than its creator has. Without any, only its grants apply.
              * @example [
              *       "editor"
              *     ]
@@ -8145,6 +8232,28 @@ export interface components {
             /** @description The `digest` of the approval as it was reviewed. If the approval has another, the request is refused. */
             digest?: string | null;
         };
+        /** @description A role on the tasks that have certain labels. */
+        WantedGrant: {
+            /**
+             * @description The role applies to the tasks that have all of these labels; at least one.
+             * @example {
+             *       "job": "patch"
+             *     }
+             */
+            labels: {
+                [key: string]: string;
+            };
+            /**
+             * @description `runner`, or any role that reads tasks. Only its permissions on tasks are granted.
+             * @example runner
+             */
+            role: string;
+            /**
+             * @description A user's `sub`, `key:NAME` for an API key, or `group:NAME` for a group of the identity provider.
+             * @example ada
+             */
+            subject: string;
+        };
         /** @description A request to create a join token. */
         WantedJoinToken: {
             /**
@@ -8162,8 +8271,15 @@ export interface components {
                 [key: string]: string;
             };
             /**
+             * @description The names that they may have. Without it, any name that no agent has had and no task selects.
+             * @example [
+             *       "db-1"
+             *     ]
+             */
+            names?: string[];
+            /**
              * Format: int32
-             * @description How many agents may join with it. Default: 1.
+             * @description How many agents may join with it. Default: the number of names, or 1.
              */
             uses?: number | null;
         };
@@ -11086,6 +11202,126 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["TestResults"];
                 };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_grants: {
+        parameters: {
+            query?: {
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_Grant"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_grant: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name: 1 to 128 letters, digits, `-`, `_` and `.` */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["WantedGrant"];
+            };
+        };
+        responses: {
+            /** @description The replaced grant */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Grant"];
+                };
+            };
+            /** @description The new grant */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Grant"];
+                };
+            };
+            /** @description Not every node supports grants yet */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    revoke_grant: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Revoked */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description Not found */
             404: {

@@ -23,6 +23,8 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "POST /api/executions/{id}/complete",
   "POST /api/executions/{id}/reject",
   "POST /api/executions/{id}/retry",
+  "DELETE /api/grants/{name}",
+  "PUT /api/grants/{name}",
   "DELETE /api/hooks/{name}",
   "PUT /api/hooks/{name}",
   "POST /api/hooks/{name}/rotate",

@@ -1,6 +1,6 @@
 //! The cases that a simulation of workflows must contain to be conclusive.
 
-use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::execution::state::Holder;
 use escapement_domain::workflow::WorkflowEvent;
 
@@ -9,7 +9,8 @@ use crate::evidence::Evidence;
 type Case = (&'static str, usize, fn(&Event) -> bool);
 
 /// Each case, and how often it must occur.
-const CASES: [Case; 8] = [
+const CASES: [Case; 9] = [
+    ("quotas", 1, |event| matches!(event, Event::Placement(PlacementEvent::QuotaPut { .. }))),
     ("runs", 30, |event| matches!(event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. })),
     ("matrices", 10, |event| matches!(event, Event::Workflow(WorkflowEvent::MatrixExpanded { .. }, _))),
     ("granted approvals", 1, |event| {

@@ -5,11 +5,13 @@
 //! - *approved*: nothing starts after an approval that was not granted, and only a valid decision grants one.
 //! - *clean-up*: an `always` step runs, and the end of its run does not cancel it.
 //! - *run-status*: every run ends, after its steps, and with the status that they give it.
+//! - *quota*: steps wait at their tenant's quota of open executions.
 //!
 //! The model takes nothing from what the state machine says that a retry keeps.
 
 mod coverage;
 mod model;
+mod quota;
 
 use std::collections::BTreeMap;
 
@@ -54,9 +56,10 @@ fn ensure(holds: bool, invariant: &'static str, otherwise: impl FnOnce() -> Stri
 /// Checks all runs of workflows.
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut checker = Checker::default();
+    let mut quotas = quota::QuotaChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        if let Err((invariant, why)) = checker.read(record) {
+        if let Err((invariant, why)) = checker.read(record).and(quotas.read(record)) {
             let (name, sequence) = (record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail: format!("{name} in record {sequence}: {why}") });
         }

@@ -83,12 +83,17 @@ async fn insist<T: 'static, F: Future<Output = Result<T, ServiceError>> + 'stati
 
 /// Creates a join token, and registers a host with it.
 async fn join(world: &World, number: u64) -> Option<AgentId> {
-    let input = JoinTokenInput { labels: labels_of(number), lifetime: Span::hours(1), uses: 1 };
+    let name = host_name(number);
+    let input = JoinTokenInput {
+        labels: labels_of(number),
+        lifetime: Span::hours(1),
+        uses: 1,
+        names: [name.clone()].into(),
+    };
     let (_, token) = insist(world, |service| async move {
         service.agent_service().create_join_token(&administrator(), input).await
     })
     .await;
-    let name = host_name(number);
     let request =
         JoinRequest { token: token.expose(), name: name.to_string(), key_digest: Hash::of(name.as_bytes()) };
     insist(world, |service| async move { service.agent_service().join(&request, "join".into()).await }).await;

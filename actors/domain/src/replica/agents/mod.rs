@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use crate::agent::loan::Loan;
-use crate::agent::{Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, agent_id, node_host};
+use crate::agent::{
+    Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, TOKEN_NAMES_SINCE, agent_id, node_host,
+};
+use crate::codec::Since;
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::Record;
@@ -32,6 +35,9 @@ pub struct Agents {
     loans: BTreeMap<(AgentId, TaskId), Arc<Loan>>,
     /// The tasks with `offline`, by the host that they name.
     offline_tasks: BTreeSet<(AgentId, TaskId)>,
+    /// The names of revoked agents, until another joins under them.
+    #[serde(with = "Since::<23>")]
+    former: BTreeSet<AgentId>,
 }
 
 impl Agents {
@@ -65,6 +71,7 @@ impl Agents {
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.all.retain(|(owner, _), _| *owner != tenant);
         self.tokens.retain(|(owner, _), _| *owner != tenant);
+        self.former.retain(|(owner, _)| *owner != tenant);
     }
 
     fn get_mut(&mut self, id: &AgentId) -> Option<&mut Agent> {
@@ -120,6 +127,7 @@ impl Replica {
                     is_revoked: false,
                     held: BTreeMap::new(),
                 };
+                self.agents.former.remove(&id(name));
                 self.agents.all.insert(id(name), Arc::new(agent));
                 self.update_host(&id(name));
             }
@@ -171,6 +179,7 @@ impl Replica {
     pub(super) fn update_host(&mut self, id: &AgentId) {
         if self.agents.get(id).is_some_and(|agent| agent.is_revoked && agent.held.is_empty()) {
             self.agents.all.remove(id);
+            self.agents.former.extend((self.format >= TOKEN_NAMES_SINCE).then(|| id.clone()));
         }
         let is_drained_node = self.drained.iter().any(|node| node_host(*node) == id.1);
         let available = self
@@ -206,6 +215,7 @@ impl Replica {
     /// Copies agents, join tokens and loans. The tasks must be there already.
     pub(super) fn transfer_agents(&mut self, source: &Self, transfer: Transfer) {
         self.agents.tokens.extend(transfer.entries(&source.agents.tokens));
+        self.agents.former.extend(transfer.members(&source.agents.former));
         for (id, agent) in transfer.entries(&source.agents.all) {
             self.agents.all.insert(id.clone(), agent);
             self.update_host(&id);

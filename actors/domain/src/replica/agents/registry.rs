@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::agent::{
-    Agent, AgentEvent, AgentId, AgentRejection, AgentReport, AgentRequest, Labels, is_node_host, node_host,
+    Agent, AgentEvent, AgentId, AgentRejection, AgentReport, AgentRequest, Labels, TOKEN_NAMES_SINCE,
+    is_node_host, node_host,
 };
 use crate::codec::Since;
 use crate::event::Event;
@@ -82,6 +83,15 @@ impl ApplyContext<'_> {
         }
         if known.is_some() {
             return Err(rejected(AgentRejection::NameTaken));
+        }
+        if !token.names.is_empty() && !token.names.contains(name) {
+            return Err(rejected(AgentRejection::NameNotInToken(Since)));
+        }
+        // The name alone would give the agent that host's jobs and secrets.
+        let is_addressed = self.replica.agents.former.contains(&(self.tenant, name.clone()))
+            || self.replica.named_hosts.of(self.tenant, name) > 0;
+        if token.names.is_empty() && is_addressed && self.replica.format >= TOKEN_NAMES_SINCE {
+            return Err(rejected(AgentRejection::NameNeedsToken(Since)));
         }
         // Counting a tenant's agents is slow, and most clusters are far from the limit.
         if self.replica.agents.iter().len() >= AGENTS_MAX {

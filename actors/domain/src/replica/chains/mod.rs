@@ -8,6 +8,7 @@
 //! Does not contain: runs of tasks that have no successors.
 
 mod condition;
+mod due;
 mod graph;
 mod joins;
 mod runs;
@@ -17,6 +18,7 @@ mod workflows;
 pub(super) use workflows::ended_without_worker;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +28,8 @@ pub(super) use workflows::Workflows;
 pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
+use super::parameters::DEFERRED_REQUESTERS_SINCE;
+use crate::codec::Since;
 use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
@@ -34,7 +38,8 @@ use crate::replica::shards::Transfer;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
-use runs::DueStep;
+use due::DueSteps;
+use runs::{DueStep, EndRecord};
 
 pub use crate::released::in_replica_chains::*;
 
@@ -49,8 +54,10 @@ pub struct Chains {
     /// Outcomes that a task joining several chains has not consumed yet, by that task and the task that
     /// ended.
     uncounted: BTreeMap<(TenantId, TaskId), BTreeMap<TaskId, StepOutcome>>,
+    /// Who caused those outcomes, by the joining task.
+    join_requesters: BTreeMap<(TenantId, TaskId), BTreeSet<Arc<str>>>,
     /// Steps that are to be started or skipped.
-    due: BTreeMap<(Occurrence, TaskId), DueStep>,
+    due: DueSteps,
     /// The runs that belong to backfills: an index that is rebuilt from `runs`.
     backfilled: BTreeSet<(CommandId, ExecutionId)>,
 }
@@ -61,6 +68,8 @@ pub(super) struct ChainsSnapshot {
     runs: BTreeMap<ExecutionId, Run>,
     uncounted: BTreeMap<(TenantId, TaskId), BTreeMap<TaskId, StepOutcome>>,
     due: BTreeMap<(Occurrence, TaskId), DueStep>,
+    #[serde(with = "Since::<23>")]
+    join_requesters: BTreeMap<(TenantId, TaskId), BTreeSet<Arc<str>>>,
 }
 
 impl Chains {
@@ -109,11 +118,17 @@ impl Chains {
         self.runs.retain(|_, run| run.tenant != tenant);
         self.backfilled.retain(|(_, run)| self.runs.contains_key(run));
         self.uncounted.retain(|(owner, _), _| *owner != tenant);
-        self.due.retain(|_, step| step.tenant != tenant);
+        self.join_requesters.retain(|(owner, _), _| *owner != tenant);
+        self.due.forget(tenant);
     }
 
     pub(super) fn to_snapshot(&self) -> ChainsSnapshot {
-        ChainsSnapshot { runs: self.runs.clone(), uncounted: self.uncounted.clone(), due: self.due.clone() }
+        ChainsSnapshot {
+            runs: self.runs.clone(),
+            uncounted: self.uncounted.clone(),
+            due: (*self.due).clone(),
+            join_requesters: self.join_requesters.clone(),
+        }
     }
 
     pub(super) fn restore<'a>(snapshot: ChainsSnapshot, tasks: impl Iterator<Item = &'a Task>) -> Self {
@@ -123,7 +138,15 @@ impl Chains {
         }
         let backfilled =
             snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect();
-        Self { graph, runs: snapshot.runs, uncounted: snapshot.uncounted, due: snapshot.due, backfilled }
+        let ChainsSnapshot { runs, uncounted, due: steps, join_requesters } = snapshot;
+        let mut due = DueSteps::default();
+        steps.into_iter().for_each(|(key, step)| due.insert(key, step));
+        Self { graph, runs, uncounted, join_requesters, due, backfilled }
+    }
+
+    /// Who caused the outcomes that made a join due.
+    pub(super) fn requesters_of_join(&self, task: TaskId, occurrence: Occurrence) -> Vec<Arc<str>> {
+        self.due.get(&(occurrence, task)).into_iter().flat_map(|due| &due.requesters).cloned().collect()
     }
 
     /// The outcomes that triggered an execution, as JSON text; `None` if they are no longer known.
@@ -158,8 +181,10 @@ impl Chains {
             self.runs.insert(*id, run);
         }
         self.uncounted.extend(transfer.entries(&source.uncounted));
-        let due = source.due.iter().filter(|(_, step)| step.tenant == transfer.from);
-        self.due.extend(due.map(|(key, step)| (*key, DueStep { tenant: transfer.to, ..step.clone() })));
+        self.join_requesters.extend(transfer.entries(&source.join_requesters));
+        for (key, step) in source.due.iter().filter(|(_, step)| step.tenant == transfer.from) {
+            self.due.insert(*key, DueStep { tenant: transfer.to, ..step.clone() });
+        }
     }
 }
 
@@ -192,13 +217,16 @@ impl Replica {
         let own = RunOrigin { occurrence: open.occurrence, scheduled_at: open.scheduled_at };
         let own = (self.format >= RUN_ORIGINS_SINCE && is_first_end).then_some(own);
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
-        self.chains.ended(open, own, status, result, sequence);
         if self.format >= crate::workflow::FORMAT {
-            let indirect = self.indirect_requesters(open.occurrence);
-            if let Some(run) = self.chains.runs.get_mut(&open.run()) {
-                run.requesters.extend(indirect.into_iter().chain(open.requested_by.clone()));
-            }
+            let indirect = self.indirect_requesters(open.task, open.occurrence);
+            let requesters = indirect.into_iter().chain(open.requested_by.clone());
+            self.chains.run_of(open).requesters.extend(requesters);
         }
+        self.chains.ended(open, own, status, result, self.end_record(sequence));
+    }
+
+    pub(super) fn end_record(&self, sequence: u64) -> EndRecord {
+        EndRecord { sequence, passes_requesters: self.format >= DEFERRED_REQUESTERS_SINCE }
     }
 
     pub(super) fn evolve_chain(&mut self, record: &Record, run_event: &RunEvent) {

@@ -68,6 +68,17 @@ pub(super) struct DueStep {
     pub(super) correlation_id: Arc<str>,
     /// The outcomes that triggered it, from tasks whose runs it does not belong to.
     pub(super) causes: BTreeMap<TaskId, StepOutcome>,
+    /// Who caused those outcomes.
+    #[serde(with = "Since::<23>")]
+    pub(super) requesters: BTreeSet<Arc<str>>,
+}
+
+/// The record that ends or skips an execution.
+#[derive(Clone, Copy)]
+pub(in crate::replica) struct EndRecord {
+    pub(super) sequence: u64,
+    /// Whether its format lets a join inherit the requesters of the run.
+    pub(super) passes_requesters: bool,
 }
 
 /// An execution's outcome with the context that its successors need.
@@ -78,6 +89,7 @@ struct OutcomeContext<'a> {
     /// The sequence of its record.
     sequence: u64,
     correlation_id: &'a Arc<str>,
+    requesters: &'a BTreeSet<Arc<str>>,
 }
 
 impl Run {
@@ -100,6 +112,11 @@ impl Run {
     #[must_use]
     pub fn end_of(&self, task: TaskId) -> Option<&StepOutcome> {
         self.steps.get(&task)?.end.as_ref()
+    }
+
+    /// The tasks whose steps have been decided.
+    pub fn tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.steps.keys().copied()
     }
 
     /// The outcomes that triggered its first execution.
@@ -144,6 +161,7 @@ impl Chains {
             }
             None => {
                 self.uncounted.remove(&(tenant, task));
+                self.join_requesters.remove(&(tenant, task));
                 let obsolete: Vec<_> = self.due.keys().filter(|(_, of)| *of == task).copied().collect();
                 for key in obsolete {
                     self.due.remove(&key);
@@ -163,7 +181,8 @@ impl Chains {
             _ => None,
         };
         if let (Occurrence::Joined { .. }, Some(due)) = (occurrence, due) {
-            let run = Run { causes: due.causes, ..Run::new(execution.tenant, task, due.correlation_id) };
+            let DueStep { causes, requesters, correlation_id, .. } = due;
+            let run = Run { causes, requesters, ..Run::new(execution.tenant, task, correlation_id) };
             self.runs.insert(id, run);
         }
         let Some(run) = self.runs.get_mut(&execution.run()) else { return };
@@ -171,25 +190,30 @@ impl Chains {
         run.steps.insert(task, RunStep { execution: id, end: None });
     }
 
-    /// Handles the end of an execution; `sequence` is that of its record.
+    /// The run of an execution, which is created when its first execution ends.
+    pub(super) fn run_of(&mut self, open: &Execution) -> &mut Run {
+        self.runs.entry(open.run()).or_insert_with(|| Run::new(open.tenant, open.task, open.correlation()))
+    }
+
+    /// Handles the end of an execution.
     pub(super) fn ended(
         &mut self,
         open: &Execution,
         origin: Option<RunOrigin>,
         status: Status,
         result: Option<&Sealed>,
-        sequence: u64,
+        record: EndRecord,
     ) {
         let tenant = open.tenant;
         let task = open.task;
         let id = open.run();
         let awaited = self.graph.is_awaited(tenant, task);
-        let run = self.runs.entry(id).or_insert_with(|| Run::new(tenant, task, open.correlation()));
+        let run = self.run_of(open);
         run.open.remove(&open.id);
         let end = StepOutcome { execution: open.id, status, result: result.filter(|_| awaited).cloned() };
         run.steps.insert(task, RunStep { execution: open.id, end: Some(end.clone()) });
         self.set_origin(id, origin);
-        self.report(id, task, &end, sequence);
+        self.report(id, task, &end, record);
     }
 
     fn set_origin(&mut self, id: ExecutionId, origin: Option<RunOrigin>) {
@@ -198,14 +222,13 @@ impl Chains {
         self.backfilled.extend(origin.backfill().map(|backfill| (backfill, id)));
     }
 
-    /// Handles a skipped step; `sequence` is that of its record. For successors it counts as ended, neither
-    /// succeeded nor failed.
+    /// Handles a skipped step. For successors it counts as ended, neither succeeded nor failed.
     pub(in crate::replica) fn skipped(
         &mut self,
         task: TaskId,
         execution: ExecutionId,
         occurrence: Occurrence,
-        sequence: u64,
+        record: EndRecord,
     ) {
         if !matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. }) {
             return;
@@ -215,15 +238,23 @@ impl Chains {
         let Some(run) = self.runs.get_mut(&id) else { return };
         let end = StepOutcome { execution, status: Status::Skipped, result: None };
         run.steps.insert(task, RunStep { execution, end: Some(end.clone()) });
-        self.report(id, task, &end, sequence);
+        self.report(id, task, &end, record);
     }
 
     /// Marks the steps that an outcome determines as due, and removes the run if nothing remains.
-    fn report(&mut self, id: ExecutionId, task: TaskId, end: &StepOutcome, sequence: u64) {
+    fn report(&mut self, id: ExecutionId, task: TaskId, end: &StepOutcome, record: EndRecord) {
         let Some(run) = self.runs.get(&id) else { return };
         let tenant = run.tenant;
         let correlation_id = run.correlation_id.clone();
-        let report = OutcomeContext { tenant, task, end, sequence, correlation_id: &correlation_id };
+        let requesters = if record.passes_requesters { run.requesters.clone() } else { BTreeSet::new() };
+        let report = OutcomeContext {
+            tenant,
+            task,
+            end,
+            sequence: record.sequence,
+            correlation_id: &correlation_id,
+            requesters: &requesters,
+        };
         let followers: Vec<TaskId> = self.graph.successors(tenant, task).collect();
         for follower in followers {
             if self.graph.joins(tenant, follower) {
@@ -246,9 +277,13 @@ impl Chains {
         }
         let Some(unmet) = self.graph.after(tenant, task).and_then(|after| run.verdict(after)) else { return };
         let correlation_id = run.correlation_id.clone();
-        let due = DueStep { tenant, unmet, correlation_id, causes: BTreeMap::new() };
+        let due =
+            DueStep { tenant, unmet, correlation_id, causes: BTreeMap::new(), requesters: BTreeSet::new() };
+        let key = (Occurrence::After { run: id, round: run.round }, task);
         // A step that is already due keeps its decision.
-        self.due.entry((Occurrence::After { run: id, round: run.round }, task)).or_insert(due);
+        if !self.due.contains_key(&key) {
+            self.due.insert(key, due);
+        }
     }
 
     /// Counts an end for a task that waits for several chains.
@@ -266,12 +301,17 @@ impl Chains {
             let uncounted = self.uncounted.entry(key).or_default();
             uncounted.insert(report.task, report.end.clone());
             if !after.tasks.iter().all(|task| uncounted.get(task).is_some_and(counted)) {
+                if !report.requesters.is_empty() {
+                    self.join_requesters.entry(key).or_default().extend(report.requesters.iter().cloned());
+                }
                 return;
             }
             self.uncounted.remove(&key).unwrap_or_default()
         };
         let correlation_id = report.correlation_id.clone();
-        let due = DueStep { tenant: report.tenant, unmet: None, correlation_id, causes };
+        let mut requesters = self.join_requesters.remove(&key).unwrap_or_default();
+        requesters.extend(report.requesters.iter().cloned());
+        let due = DueStep { tenant: report.tenant, unmet: None, correlation_id, causes, requesters };
         self.due.insert((Occurrence::Joined { end: report.sequence }, task), due);
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::due::StepKey;
 use super::{Chains, RUN_ORIGINS_SINCE};
 use crate::codec::Since;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
@@ -13,6 +14,7 @@ use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{CHAIN_TASKS_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::budget::{VISIT_COST, Work};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::definition::Overlap;
@@ -50,26 +52,37 @@ impl ApplyContext<'_> {
     }
 
     fn follow_chains(&mut self) {
-        for _ in 0..STEPS_PER_COMMAND_MAX {
-            let Some(((occurrence, task), due)) = self.replica.chains.due.first_key_value() else { return };
-            let tenant = due.tenant;
-            let occurrence = *occurrence;
-            let unmet = due.unmet.clone();
-            let Some(current) = self.replica.task(tenant, *task) else { return };
-            let events = self.start_of_step(current, occurrence, unmet);
-            let events = self.skip_if_blocked(current, events, current.next);
-            // If it replaces executions behind which steps of a backfill wait, their turn has come.
-            let has_backfills = current.activity.open.iter().any(|id| self.is_backfill_step(*id));
-            let replaced =
-                events.iter().filter(|event| has_backfills && matches!(event, Event::TaskCancelled { .. }));
-            let replaced: Vec<Arc<Execution>> = replaced
-                .filter_map(|event| self.replica.executions.get(&event.execution()?).cloned())
-                .collect();
-            for event in events {
-                self.record(tenant, event);
-            }
-            replaced.iter().for_each(|ended| self.continue_after(ended));
+        if self.replica.is_metered() {
+            return self.take_turns(Work::Chains, self.replica.chains.due.tenants(), |step, tenant| {
+                step.replica.chains.due.first_of(tenant).is_some_and(|key| step.follow_step(key))
+            });
         }
+        for _ in 0..STEPS_PER_COMMAND_MAX {
+            if !self.replica.chains.due.keys().next().copied().is_some_and(|key| self.follow_step(key)) {
+                return;
+            }
+        }
+    }
+
+    /// Starts or skips a due step. Returns whether it did.
+    fn follow_step(&mut self, (occurrence, task): StepKey) -> bool {
+        let Some(due) = self.replica.chains.due.get(&(occurrence, task)) else { return false };
+        let tenant = due.tenant;
+        let Some(current) = self.replica.task(tenant, task) else { return false };
+        self.charge(VISIT_COST * (1 + current.activity.open.len()));
+        let events = self.start_of_step(current, occurrence, due.unmet.clone());
+        let events = self.skip_if_blocked(current, events, current.next);
+        // If it replaces executions behind which steps of a backfill wait, their turn has come.
+        let has_backfills = current.activity.open.iter().any(|id| self.is_backfill_step(*id));
+        let replaced =
+            events.iter().filter(|event| has_backfills && matches!(event, Event::TaskCancelled { .. }));
+        let replaced: Vec<Arc<Execution>> =
+            replaced.filter_map(|event| self.replica.executions.get(&event.execution()?).cloned()).collect();
+        for event in events {
+            self.record(tenant, event);
+        }
+        replaced.iter().for_each(|ended| self.continue_after(ended));
+        true
     }
 
     /// Decides a due step. Steps of a backfill wait for earlier executions. Other steps wait for those of a

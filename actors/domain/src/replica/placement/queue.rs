@@ -280,9 +280,21 @@ impl Queue {
 
     /// The next workflow that can start. It needs no worker.
     pub(in crate::replica) fn next_workflow(&self) -> Option<ExecutionId> {
-        let (level, tenant) = self.startable.first()?;
+        self.next_workflow_of(self.startable.first()?.1)
+    }
+
+    pub(in crate::replica) fn next_workflow_of(&self, tenant: TenantId) -> Option<ExecutionId> {
+        let (level, _) = self.startable.iter().find(|(_, owner)| *owner == tenant)?;
         let lane = (*level, Requirement::Workflow { since: Since });
-        self.tenants.get(tenant)?.first_of(&lane).map(|(_, execution)| execution)
+        self.tenants.get(&tenant)?.first_of(&lane).map(|(_, execution)| execution)
+    }
+
+    /// The tenants that have a workflow that can start.
+    pub(in crate::replica) fn tenants_with_workflows(&self) -> Vec<TenantId> {
+        let mut tenants: Vec<TenantId> = self.startable.iter().map(|(_, tenant)| *tenant).collect();
+        tenants.sort_unstable();
+        tenants.dedup();
+        tenants
     }
 
     /// Removes a tenant that has no waiting or running executions.

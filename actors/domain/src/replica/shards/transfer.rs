@@ -115,6 +115,7 @@ impl Replica {
             bloom_index: _,
             interned: _,
             pool_users: _,
+            named_hosts: _,
             leased: _,
             listeners: _,
             // The cluster's own.
@@ -133,6 +134,7 @@ impl Replica {
             shards: _,
             turns: _,
             revisions: _,
+            budget: _,
         } = source;
         let tenant = transfer.to;
         self.transfer_tasks(source, transfer, slots);
@@ -195,7 +197,7 @@ impl Replica {
                 self.leased.insert(open.id);
             }
             self.timers.opened(&open);
-            self.quotas.change(transfer.to, |used| used.open_executions += 1);
+            self.quotas.opened(&open);
             self.executions.insert(open.id, Arc::new(open));
         }
     }

@@ -56,6 +56,7 @@ impl World {
         world.scheduler(Request::AdoptFormat { version: agent::FORMAT, since: Since }).expect("adopted");
         let uses = u32::try_from(names.split(' ').count()).expect("few");
         let token = JoinToken {
+            names: [].into(),
             digest: Hash::of(b""),
             labels: Arc::new(role("web")),
             expires_at: Timestamp(i64::MAX),
@@ -344,4 +345,33 @@ fn lost_after_without_hosts_runs_on_a_node_and_never_on_an_agent() {
     assert!(world.replica.queue().waits_for_node_host(&"node-1".into()));
     world.observe(AgentRequest::PutNode { node: NodeId(1), labels: Arc::default(), report: report(1) });
     assert_eq!(world.busy_hosts(), "node-1");
+}
+
+#[test]
+fn a_name_that_was_used_or_is_selected_needs_a_token_for_it() {
+    let mut world = World::with_agents("db-1", &on(named("db-2")));
+    let adopt = Request::AdoptFormat { version: agent::TOKEN_NAMES_SINCE, since: Since };
+    world.scheduler(adopt).expect("adopted");
+    world.manage(AgentRequest::Revoke { name: "db-1".into() }).expect("revoked");
+    world.replica = restored(&world.replica);
+    let mut join = |allowed: &[&str], name: &str| {
+        let id: Arc<str> = format!("{name} with {allowed:?}").into();
+        let (digest, names) = (Hash::of(id.as_bytes()), allowed.iter().map(|name| (*name).into()).collect());
+        let token = JoinToken {
+            digest,
+            labels: Arc::new(role("web")),
+            expires_at: Timestamp(i64::MAX),
+            uses: 1,
+            names,
+        };
+        world.manage(AgentRequest::CreateToken { id: id.clone(), token }).expect("created");
+        world.manage(AgentRequest::Join { id, name: name.into(), key: digest, report: report(1) }).err()
+    };
+    let refused = |why| Some(Rejection::Agent(why, Since));
+    for name in ["db-1", "db-2"] {
+        assert_eq!(join(&[], name), refused(AgentRejection::NameNeedsToken(Since)));
+        assert_eq!(join(&["web-1"], name), refused(AgentRejection::NameNotInToken(Since)));
+        assert_eq!(join(&[name], name), None);
+    }
+    assert_eq!(join(&[], "web-2"), None);
 }

@@ -28,6 +28,7 @@ fn put(world: &mut World, tenant: &str, value: &[u8]) -> Result<Accepted, Reject
 
 fn key(name: &str, id: u64) -> SecurityRequest {
     let key = ApiKey {
+        unvouched_roles: Vec::new(),
         name: name.into(),
         id,
         digest: [7; 32],

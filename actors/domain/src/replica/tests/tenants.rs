@@ -63,6 +63,7 @@ fn world() -> World {
     let text = || Sealed::in_clear(PLANTED.into());
     let since = Since;
     let key = ApiKey {
+        unvouched_roles: Vec::new(),
         name: name.clone(),
         id: 1,
         digest: [7; 32],

@@ -398,3 +398,78 @@ fn a_clean_up_needs_only_the_parameters_that_it_uses() {
     world.end_step("build", failed());
     assert_eq!(checked(&world, "clean-up"), ["host"]);
 }
+
+fn metered(steps: Vec<Step>) -> World {
+    let mut world = World::with_worker(2_000);
+    world.scheduler(Request::AdoptFormat { version: crate::codec::VERSION, since: Since }).expect("adopted");
+    world.create(1, &Definition { overlap: Overlap::Allow, ..workflow(steps) }, None);
+    world
+}
+
+fn numbers(count: u32) -> Axis {
+    Axis::Values(format!("{:?}", Vec::from_iter(0..count)).replace(' ', ""))
+}
+
+#[test]
+fn items_wait_at_the_quota_and_each_run_keeps_one_open() {
+    let mut world = metered(vec![over(numbers(30), step("a", &[])), over(numbers(30), step("b", &[]))]);
+    let runs = [world.start_run(), world.start_run()];
+    let quota = crate::quota::Quota { open_executions: Some(1), ..Default::default() };
+    let put = Request::Quota(crate::quota::QuotaRequest { tenant: "acme".into(), quota, since: Since });
+    let put = world.client_command("operations", put);
+    world.apply(&put).outcome.expect("set");
+    let mut ended = 0;
+    while let Some(open) = world.open().into_iter().find(|open| open.id.is_step()) {
+        world.report(open.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+        ended += 1;
+    }
+    assert!(ended == 120 && runs.iter().all(|run| world.replica.execution(*run).is_none()));
+
+    let quota = crate::quota::Quota { open_executions: Some(10), ..quota };
+    let put = Request::Quota(crate::quota::QuotaRequest { tenant: "acme".into(), quota, since: Since });
+    let put = world.client_command("operations", put);
+    world.apply(&put).outcome.expect("set");
+    world.start_run();
+    for left in (1..=60).rev() {
+        world.replica = restored(&world.replica);
+        assert!(!world.replica.left_over(), "waiting for the quota proposes nothing");
+        assert_eq!(world.open().len(), 1 + left.min(9));
+        let open = world.open().into_iter().find(|open| open.id.is_step()).expect("a step");
+        world.report(open.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+    }
+    assert_eq!(status_of_last(&world, TASK), Some(Status::Succeeded));
+}
+
+#[test]
+fn a_large_matrix_does_not_hold_up_another_tenant() {
+    let mut world = metered((0..16).map(|name| over(numbers(1_000), step(&name.to_string(), &[]))).collect());
+    world.start_run();
+    let small = Request::CreateTasks(vec![new_task(2, &workflow(vec![step("small", &[])]), None)]);
+    for request in [small, Request::RunTask { task: TaskId(2) }] {
+        let command = world.client_command("other", request);
+        world.apply(&command).outcome.expect("accepted");
+    }
+    world.scheduler(Request::Continue).expect("never refused");
+    world.open_step("small");
+    assert!(world.replica.left_over(), "the matrix is still being opened");
+}
+
+#[test]
+fn items_share_a_large_value_and_their_attempts_get_all_of_it() {
+    let large = "x".repeat(60_000);
+    let axes = [("large".into(), Axis::Values(format!("[\"{large}\"]"))), ("n".into(), numbers(100))];
+    let mut world = metered(vec![Step { matrix: axes.into(), ..reading("a", &[], "{{matrix.large}}") }]);
+    let before = world.records.len();
+    world.start_run();
+    while world.replica.left_over() {
+        world.scheduler(Request::Continue).expect("never refused");
+    }
+    assert!(world.records[before..].iter().map(|record| record.body.len()).sum::<usize>() < 400_000);
+    world.open_steps();
+    world.replica = restored(&world.replica);
+    let items: Vec<_> = world.open().into_iter().filter(|open| open.id.is_step()).collect();
+    assert_eq!(items.len(), 100);
+    assert!(
+        items.iter().all(|open| world.replica.values_of(open).expect("a step").document.contains(&large))
+    );
+}

@@ -152,11 +152,13 @@ impl ApplyContext<'_> {
         let (mut fired, mut bytes, mut position) = (0, 0, None);
         while (fired as usize) < FIRES_PER_COMMAND_MAX && bytes < FIRED_BYTES_MAX {
             // A fire unblocks no task, so the blocked ones are passed only once.
-            let first = self.replica.unblocked_timers(position).next().filter(|(at, _)| *at <= until);
+            let mut due = self.replica.unblocked_timers(position).take_while(|(at, _)| *at <= until);
+            let first = due.find(|(_, task)| self.can_afford_start(task));
+            drop(due);
             let Some((at, task)) = first else { break };
             let Some(event) = self.replica.settle_first_timer(task, None) else { break };
             position = Some((at, (task.tenant, task.id)));
-            self.record(task.tenant, event);
+            self.record_start(task.tenant, task.is_metered(), [event]);
             fired += 1;
             bytes += self.recorded().last().map_or(0, |record| record.body.len());
         }

@@ -119,7 +119,6 @@ impl Replica {
     /// Why a task's timers stay pending when they are due.
     #[must_use]
     pub fn timer_obstacle(&self, task: &Task) -> Option<&'static str> {
-        let quota = self.quota(task.tenant).open_executions;
         if task.phase() != Phase::Active {
             Some("the task is paused")
         } else if self.security.is_disabled(task.tenant, &task.owner) {
@@ -131,7 +130,7 @@ impl Replica {
             .is_some_and(|open| open.len() >= OPEN_PER_TASK_MAX)
         {
             Some("the task has too many open executions")
-        } else if quota.is_some_and(|most| self.used(task.tenant).open_executions >= u64::from(most)) {
+        } else if self.is_at_quota(task.tenant) || self.holds_too_many_values(task.tenant) {
             Some("the tenant is at its quota of open executions")
         } else {
             None

@@ -1,6 +1,7 @@
-//! API keys, revoked tokens, disabled users and tenants.
+//! API keys, grants, revoked tokens, disabled users and tenants.
 
 pub(crate) mod api_keys;
+pub(crate) mod grants;
 pub(crate) mod revoked_tokens;
 pub(crate) mod tenant_files;
 pub(crate) mod tenant_moves;

@@ -39,12 +39,12 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         let mut checked = Vec::with_capacity(items.len());
         let mut errors = Vec::new();
         for (index, item) in items.into_iter().enumerate() {
-            match call.service.task_service().check_new_among(
-                &caller,
-                item,
-                &format!("{place}/{index}"),
-                &names,
-            ) {
+            match call
+                .service
+                .task_service()
+                .validate_new(&caller, item, &format!("{place}/{index}"), &names)
+                .await
+            {
                 Ok(task) => checked.push(task),
                 Err(found) => errors.extend(found.into_iter().take(ERRORS_MAX - errors.len())),
             }
@@ -58,18 +58,16 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         created.into_iter().map(BulkOutcome::Created).collect()
     } else {
         let mut errors_left = ERRORS_MAX;
-        let mut check = |item| {
-            call.service.task_service().check_new_among(&caller, item, "", &names).map_err(|mut errors| {
+        let mut checked = Vec::with_capacity(items.len());
+        for item in items {
+            let task = call.service.task_service().validate_new(&caller, item, "", &names).await;
+            checked.push(task.map_err(|mut errors| {
                 // Beyond the limit, each invalid item still gets one reason.
                 errors.truncate(errors_left.max(1));
                 errors.shrink_to_fit();
                 errors_left = errors_left.saturating_sub(errors.len());
                 errors
-            })
-        };
-        let mut checked = Vec::with_capacity(items.len());
-        for item in items {
-            checked.push(check(item));
+            }));
             yield_now().await;
         }
         call.service.task_service().create_tasks(&caller, checked).await?

@@ -72,7 +72,7 @@ pub(crate) struct ApplyCommand {
 
 #[derive(Debug, Args)]
 struct PruneOptions {
-    /// Delete the calendars, pools, limits, notifications, alert rules and hooks that are not in the input
+    /// Delete the calendars, pools, limits, notifications, alert rules and hooks that are not in the input, and such grants if it has a list of them
     #[arg(long)]
     prune_settings: bool,
     /// Let --prune or --prune-settings delete everything that it covers if the input has none of it
@@ -176,6 +176,7 @@ pub(crate) async fn apply_imported(
     let input = Definitions {
         tasks: tasks.into_iter().map(manifest).collect(),
         lists_settings: !notifications.is_empty(),
+        lists_grants: false,
         settings: notifications.into_iter().map(setting).collect::<Result<_, _>>()?,
     };
     apply_all(input, &ApplyOptions { dry_run, prune: None }, false, client, screen).await.map(drop)

@@ -51,7 +51,9 @@ impl SettingsPlan {
         let mut kinds: BTreeSet<SettingKind> = wanted.iter().map(|setting| setting.id.kind).collect();
         kinds.extend(wanted.iter().flat_map(|setting| references(&setting.body)).map(|id| id.kind));
         let mut stored = BTreeMap::new();
-        for kind in SettingKind::ALL.into_iter().filter(|kind| prunes || kinds.contains(kind)) {
+        // Files from before there were grants do not list them, and must not revoke them.
+        let is_pruned = |kind: &SettingKind| prunes && (*kind != SettingKind::Grant || input.lists_grants);
+        for kind in SettingKind::ALL.into_iter().filter(|kind| is_pruned(kind) || kinds.contains(kind)) {
             let settings = kind.fetch(client, "apply only tasks, without --prune-settings").await?;
             stored.extend(settings.into_iter().map(|setting| (setting.id.clone(), setting)));
         }

@@ -27,7 +27,7 @@ const NAMES_SHOWN_MAX: usize = 5;
 const EXAMPLES: &str = "\
 Examples:
   escapement export > tasks.yaml
-  escapement export --all > cluster.yaml       with calendars, pools, limits, notifications, alert rules and hooks
+  escapement export --all > cluster.yaml       with calendars, pools, limits, notifications, alert rules, hooks and grants
   escapement export --label team=qa --output json
   escapement apply -f tasks.yaml               on the same cluster, or on another one";
 
@@ -41,7 +41,7 @@ pub(crate) struct ExportCommand {
     /// Only tasks whose name contains this text
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
-    /// Also print all calendars, pools, limits, notifications, alert rules and hooks, without credentials
+    /// Also print all calendars, pools, limits, notifications, alert rules, hooks and grants, without credentials
     #[arg(long)]
     all: bool,
 }
@@ -69,7 +69,17 @@ impl ExportCommand {
         }
         let mut lists = Vec::new();
         for kind in SettingKind::ALL {
-            let settings = kind.fetch(client, "omit --all to export only tasks").await?;
+            let settings = match kind.fetch(client, "omit --all to export only tasks").await {
+                Err(Failure::Refused(problem)) if kind == SettingKind::Grant && problem.status == 403 => {
+                    note(
+                        "note: grants are left out, because listing them needs the permission tokens.manage",
+                    );
+                    continue;
+                }
+                // Earlier releases refuse a file with this key.
+                Ok(settings) if kind == SettingKind::Grant && settings.is_empty() => continue,
+                settings => settings?,
+            };
             let items: Vec<Value> = settings.iter().map(Setting::exported).collect();
             lists.push((kind.list(), items));
         }

@@ -43,6 +43,8 @@ pub(crate) struct Definitions {
     pub(crate) settings: Vec<Setting>,
     /// Whether there is a list of settings, even an empty one.
     pub(crate) lists_settings: bool,
+    /// Whether a file has the list `grants`, even an empty one.
+    pub(crate) lists_grants: bool,
 }
 
 impl Definitions {
@@ -103,6 +105,7 @@ impl Definitions {
                     Failure::stopped(message).advise("start the key with `x-` if it only holds YAML anchors")
                 );
             };
+            self.lists_grants |= kind == SettingKind::Grant;
             let items = match list {
                 Value::Array(items) => items,
                 Value::Null => Vec::new(),
@@ -129,7 +132,7 @@ fn unnamed(source: &str, task: &Value) -> Failure {
     let failure = Failure::stopped(format!("{source} has no name: tasks are identified by name"));
     match task.as_object().into_iter().flatten().find(|(_, value)| value[0].is_object()) {
         Some((key, _)) => failure.advise(format!(
-            "if `{}` is meant as a top-level list, call it tasks, calendars, pools, limits, notifications, alerts or hooks",
+            "if `{}` is meant as a top-level list, call it tasks, calendars, pools, limits, notifications, alerts, hooks or grants",
             shown(key)
         )),
         None => failure,

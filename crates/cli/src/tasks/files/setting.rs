@@ -1,4 +1,4 @@
-//! Settings in definition files: calendars, pools, limits, notifications, alert rules and hooks.
+//! Settings in definition files: calendars, pools, limits, notifications, alert rules, hooks and grants.
 //!
 //! A setting is written as the body of its `PUT` request, plus the name (and for a limit, the kind) that the
 //! request has in its path. It is validated here with the node's own readers, so that an invalid one is found
@@ -12,6 +12,7 @@ use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::words::Words as _;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
+use escapement_service::access::grants::{grant_name, wanted_grant};
 use escapement_service::alerts::input::{AlertLimit, alert, alert_name};
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
@@ -55,11 +56,12 @@ pub(crate) enum SettingKind {
     Notification,
     Alert,
     Hook,
+    Grant,
 }
 
 impl SettingKind {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Calendar, Self::Pool, Self::Limit, Self::Notification, Self::Alert, Self::Hook];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Calendar, Self::Pool, Self::Limit, Self::Notification, Self::Alert, Self::Hook, Self::Grant];
 
     /// The key of its list in a file, which is also its collection in the API.
     pub(crate) fn list(self) -> &'static str {
@@ -70,6 +72,7 @@ impl SettingKind {
             Self::Notification => "notifications",
             Self::Alert => "alerts",
             Self::Hook => "hooks",
+            Self::Grant => "grants",
         }
     }
 
@@ -84,6 +87,7 @@ impl SettingKind {
             Self::Pool | Self::Limit => Permission::ManageLimits,
             Self::Notification | Self::Alert => Permission::ManageNotifications,
             Self::Hook => Permission::ManageHooks,
+            Self::Grant => Permission::ManageTokens,
         }
     }
 
@@ -96,8 +100,12 @@ impl SettingKind {
                 return Err(Failure::stopped(problem.reason())
                     .advise(format!("{alternative}, or use an API key without limits")));
             }
-            // Nodes of earlier releases have no hooks.
-            Err(Failure::Refused(problem)) if problem.status == 404 && self == Self::Hook => Vec::new(),
+            // Nodes of earlier releases have no hooks or grants.
+            Err(Failure::Refused(problem))
+                if problem.status == 404 && matches!(self, Self::Hook | Self::Grant) =>
+            {
+                Vec::new()
+            }
             items => items?,
         };
         items.into_iter().map(|item| Setting::new(self, "the node's response".into(), item)).collect()
@@ -170,6 +178,7 @@ impl Setting {
             SettingKind::Notification => notification_name(name),
             SettingKind::Alert => alert_name(name),
             SettingKind::Hook => hook_name(name),
+            SettingKind::Grant => grant_name(name),
         };
         checked.map_err(|error| vec![error])?;
         normalize(self.id.kind, &self.body)
@@ -244,6 +253,10 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
             })
         }
         SettingKind::Hook => json!(hook(node)?),
+        SettingKind::Grant => {
+            let grant = wanted_grant(node)?;
+            json!({ "subject": grant.subject, "role": grant.role, "labels": grant.labels })
+        }
         SettingKind::Alert => {
             let rule = alert(node)?;
             json!({

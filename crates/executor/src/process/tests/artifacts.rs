@@ -8,6 +8,7 @@ use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 
 use super::*;
+use crate::FileRules;
 use crate::ProcessUsers;
 use crate::mask::Mask;
 
@@ -54,6 +55,8 @@ struct Scenario {
     root: TempDir,
     exchange: MemoryExchange,
     users: ProcessUsers,
+    policy: ProcessPolicy,
+    files: FileRules,
     timeout: Span,
     output: Arc<Captured>,
 }
@@ -63,7 +66,15 @@ impl Scenario {
         let root = tempfile::tempdir().expect("temporary directory");
         std::fs::set_permissions(&root, std::fs::Permissions::from_mode(0o755)).expect("set");
         let (exchange, users) = Default::default();
-        Self { root, exchange, users, timeout: Span::minutes(1), output: Captured::new() }
+        Self {
+            root,
+            exchange,
+            users,
+            policy: ProcessPolicy::Any,
+            files: FileRules::default(),
+            timeout: Span::minutes(1),
+            output: Captured::new(),
+        }
     }
 
     /// Runs programs as another user if the tests run as root.
@@ -73,8 +84,12 @@ impl Scenario {
     }
 
     async fn run(&self, action: ProcessAction) -> Finished {
-        let rules =
-            ProcessRules { users: self.users.clone(), artifact_bytes: 1 << 20, ..rules(ProcessPolicy::Any) };
+        let rules = ProcessRules {
+            users: self.users.clone(),
+            artifact_bytes: 1 << 20,
+            files: self.files.clone(),
+            ..rules(self.policy.clone())
+        };
         let launcher = LauncherCommand { arguments: AS_LAUNCHER.map(Into::into).into() };
         let work = self.root.path().join("work");
         let executor = ProcessExecutor::new(rules, work.clone(), launcher, clock()).expect("an executor");
@@ -197,6 +212,55 @@ async fn a_persistent_directory_yields_no_unreadable_file_and_no_old_report() {
     assert_eq!(paths(&finished), ["open", crate::junit::RESULTS_PATH]);
     scenario.assert_reported("error: cannot keep `closed`: Permission denied");
     scenario.assert_reported("`report.xml`: the test report is older than this attempt");
+}
+
+/// A directory with `jwt.key`, `data/log` and `old`, of which the first two are private, on a host without a shell.
+fn with_persistent_directory() -> (Scenario, std::path::PathBuf) {
+    let mut scenario = Scenario::new();
+    let directory = scenario.root.path().join("site");
+    std::fs::create_dir_all(directory.join("data")).expect("created");
+    for file in ["jwt.key", "data/log", "old"] {
+        std::fs::write(directory.join(file), file).expect("written");
+    }
+    // File times advance in ticks of a few milliseconds.
+    let changed_at = |file: &str| {
+        std::fs::metadata(scenario.root.path().join(file)).and_then(|found| found.modified()).ok()
+    };
+    while changed_at("tick") <= changed_at("site/old") {
+        std::fs::write(scenario.root.path().join("tick"), "").expect("written");
+    }
+    scenario.policy = ProcessPolicy::Listed(vec!["/usr/bin/touch".into()]);
+    scenario.files.private = vec![directory.join("jwt.key"), directory.join("data")];
+    (scenario, directory)
+}
+
+fn touching(directory: &std::path::Path, files: &[&str]) -> ProcessAction {
+    let args = files.iter().map(ToString::to_string).collect();
+    let directory = Some(directory.display().to_string());
+    ProcessAction { args, directory, artifacts: vec!["**".into()], ..ProcessAction::new("/usr/bin/touch") }
+}
+
+#[tokio::test]
+async fn a_persistent_directory_yields_only_what_the_attempt_wrote_unless_the_host_allows_more() {
+    let (mut scenario, directory) = with_persistent_directory();
+    assert_eq!(paths(&scenario.run(touching(&directory, &["new"])).await), ["new"]);
+    scenario.assert_reported("skipped `old`: not written by this attempt");
+    scenario.files.artifact_directories = vec![scenario.root.path().into()];
+    assert_eq!(paths(&scenario.run(touching(&directory, &["new"])).await), ["new", "old"]);
+    scenario.files.artifact_directories.clear();
+    scenario.policy = ProcessPolicy::Listed(vec!["/usr/bin/touch".into(), "/bin/sh".into()]);
+    assert_eq!(paths(&scenario.run(touching(&directory, &["new"])).await), ["new", "old"]);
+}
+
+#[tokio::test]
+async fn the_hosts_own_files_are_never_kept() {
+    let (mut scenario, directory) = with_persistent_directory();
+    scenario.files.artifact_directories = vec![directory.clone()];
+    std::fs::hard_link(directory.join("jwt.key"), directory.join("alias")).expect("linked");
+    assert_eq!(paths(&scenario.run(touching(&directory, &["jwt.key", "data/log"])).await), ["old"]);
+    std::os::unix::fs::symlink("data", directory.join("link")).expect("linked");
+    let inside = scenario.run(touching(&directory.join("link"), &["log"])).await;
+    assert!(paths(&inside).is_empty() && error_of(&inside).contains("the host's own keys"), "{inside:?}");
 }
 
 #[tokio::test]

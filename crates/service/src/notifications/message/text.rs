@@ -247,6 +247,8 @@ fn unnamed_title(event: &str) -> &str {
         "TokenRevoked" => "A token was revoked",
         "ApiKeyCreated" => "An API key was created",
         "ApiKeyRevoked" => "An API key was revoked",
+        "AccessGranted" => "A role was granted",
+        "AccessRevoked" => "A grant was revoked",
         "TokenKeysChanged" => "The token signing keys were changed",
         "MasterKeyRotated" => "The master key was rotated",
         "NodeAdded" => "A node was added to the cluster",

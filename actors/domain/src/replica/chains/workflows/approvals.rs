@@ -1,5 +1,7 @@
 //! Grants and rejects approvals.
 
+use std::sync::Arc;
+
 use super::moves::ended_without_worker;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause};
@@ -11,6 +13,7 @@ use crate::limits::APPROVAL_COMMENT_BYTES_MAX;
 use crate::record::Hash;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::security::KEY_CREATORS_SINCE;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
 use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
@@ -28,6 +31,15 @@ impl Replica {
         let runs = self.workflows.runs.values().filter(move |run| run.tenant == tenant);
         let open = runs.flat_map(|run| run.open_steps()).filter_map(|id| self.executions.get(&id));
         open.map(|open| &**open).filter(|open| self.approval_of(open).is_some())
+    }
+
+    /// Whether a subject is among the requesters of a run. An API key counts as the person who created it.
+    #[must_use]
+    pub fn is_requester(&self, tenant: TenantId, requesters: &[Arc<str>], subject: &Arc<str>) -> bool {
+        let person = |subject| self.security.person_behind(tenant, subject);
+        requesters.contains(subject)
+            || self.format >= KEY_CREATORS_SINCE
+                && requesters.iter().any(|one| person(one) == person(subject))
     }
 
     /// What a decision on an open approval covers, given the digest of the artifacts.
@@ -63,7 +75,10 @@ impl ApplyContext<'_> {
             return Err(not_waiting);
         };
         let approver = self.owner();
-        if is_granted && approval.not_requester && run.requesters.contains(&approver) {
+        if is_granted
+            && approval.not_requester
+            && self.replica.is_requester(self.tenant, &run.requesters, &approver)
+        {
             return Err(Rejection::Workflow(WorkflowRejection::OwnRequest, Since));
         }
         let task = open.task;

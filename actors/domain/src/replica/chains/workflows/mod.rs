@@ -13,33 +13,59 @@ mod run;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 pub(in crate::replica) use moves::ended_without_worker;
+use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
 use crate::event::{Event, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
-use crate::record::Record;
+use crate::record::{Hash, Record};
 use crate::replica::Replica;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
-use crate::workflow::WorkflowEvent;
+use crate::workflow::{Plan, WorkflowEvent};
 
 /// The open runs of workflows.
 #[derive(Clone, Debug, Default)]
 pub(in crate::replica) struct Workflows {
     runs: BTreeMap<ExecutionId, Arc<WorkflowRun>>,
-    /// The runs that have a next move.
-    due: BTreeSet<ExecutionId>,
+    /// The runs that have a next move, by tenant.
+    due: BTreeMap<TenantId, DueRuns>,
+    /// Plans by the digest of their definition, so that runs share them. It does not affect behaviour.
+    plans: BTreeMap<Hash, Weak<Plan>>,
+}
+
+/// One tenant's runs that have a next move.
+#[derive(Clone, Debug, Default)]
+struct DueRuns {
+    /// Those whose move ends work, or opens their only step.
+    unconditional: BTreeSet<ExecutionId>,
+    /// Those that have an open step, and may open another.
+    growing: BTreeSet<ExecutionId>,
 }
 
 impl Workflows {
-    /// Whether moves are left over from an earlier command.
-    pub(in crate::replica) fn left_over(&self) -> bool {
-        !self.due.is_empty()
+    fn plan_of(&mut self, definition: &Sealed) -> Arc<Plan> {
+        if self.plans.len() > 2 * self.runs.len() {
+            self.plans.retain(|_, plan| plan.strong_count() > 0);
+        }
+        let shared = self.plans.entry(definition.digest()).or_default();
+        let plan = shared.upgrade().unwrap_or_else(|| Arc::new(Plan::of_sealed(definition)));
+        *shared = Arc::downgrade(&plan);
+        plan
+    }
+
+    fn unlist(&mut self, tenant: TenantId, id: ExecutionId) {
+        let Some(due) = self.due.get_mut(&tenant) else { return };
+        due.unconditional.remove(&id);
+        due.growing.remove(&id);
+        if due.unconditional.is_empty() && due.growing.is_empty() {
+            self.due.remove(&tenant);
+        }
     }
 
     pub(in crate::replica) fn to_snapshot(&self) -> Vec<(ExecutionId, Arc<WorkflowRun>)> {
@@ -48,31 +74,35 @@ impl Workflows {
 
     /// Adds a run from a snapshot.
     pub(in crate::replica) fn restore(&mut self, id: ExecutionId, mut run: WorkflowRun) {
-        run.replan();
+        run.replan(self.plan_of(&run.definition));
         self.runs.insert(id, Arc::new(run));
         self.change(id, |_| {});
     }
 
     /// Forgets a run.
     pub(in crate::replica) fn forget(&mut self, id: ExecutionId) {
-        self.runs.remove(&id);
-        self.due.remove(&id);
+        if let Some(run) = self.runs.remove(&id) {
+            self.unlist(run.tenant, id);
+        }
     }
 
     /// Forgets the runs of a deleted tenant.
     pub(in crate::replica) fn forget_tenant(&mut self, tenant: TenantId) {
         self.runs.retain(|_, run| run.tenant != tenant);
-        self.due.retain(|id| self.runs.contains_key(id));
+        self.due.remove(&tenant);
     }
 
     fn change(&mut self, id: ExecutionId, change: impl FnOnce(&mut WorkflowRun)) {
         let Some(run) = self.runs.get_mut(&id).map(Arc::make_mut) else { return };
         change(run);
         run.end_matrices();
-        if run.next_move().is_some() {
-            self.due.insert(id);
-        } else {
-            self.due.remove(&id);
+        let (tenant, next) = (run.tenant, run.next_move());
+        let is_growing =
+            matches!(next, Some(Move::Decide(_) | Move::StartItem(..))) && run.open_steps().next().is_some();
+        self.unlist(tenant, id);
+        if next.is_some() {
+            let due = self.due.entry(tenant).or_default();
+            if is_growing { &mut due.growing } else { &mut due.unconditional }.insert(id);
         }
     }
 
@@ -85,6 +115,27 @@ impl Workflows {
 }
 
 impl Replica {
+    /// Whether moves are left over from an earlier command.
+    pub(in crate::replica) fn has_due_runs(&self) -> bool {
+        self.workflows.due.keys().any(|tenant| self.next_run_of(*tenant).is_some())
+    }
+
+    /// The tenant's run that moves next.
+    fn next_run_of(&self, tenant: TenantId) -> Option<ExecutionId> {
+        let due = self.workflows.due.get(&tenant)?;
+        due.unconditional
+            .first()
+            .or_else(|| due.growing.first().filter(|_| self.has_capacity_for_steps(tenant)))
+            .copied()
+    }
+
+    /// Whether a run has a step that waits until its tenant has fewer open ones.
+    #[must_use]
+    pub fn is_run_throttled(&self, run: &Execution) -> bool {
+        let is_growing = self.workflows.due.get(&run.tenant).is_some_and(|due| due.growing.contains(&run.id));
+        is_growing && !self.has_capacity_for_steps(run.tenant)
+    }
+
     /// Handles the end of a step's execution.
     pub(in crate::replica) fn step_ended(
         &mut self,
@@ -122,14 +173,22 @@ impl Replica {
         match &record.event {
             Event::TaskStarted { execution, attempt, holder: Holder::Cluster { .. }, .. } => {
                 let Some(open) = self.executions.get(execution) else { return };
-                self.workflows.runs.entry(*execution).or_insert_with(|| {
+                if !self.workflows.runs.contains_key(execution) {
                     let requesters =
                         open.binding.iter().flat_map(|binding| &binding.requesters).cloned().collect();
-                    Arc::new(WorkflowRun::new(tenant, open.task_version, open.definition.clone(), requesters))
-                });
+                    let plan = self.workflows.plan_of(&open.definition);
+                    let run = WorkflowRun::new(
+                        tenant,
+                        open.task_version,
+                        open.definition.clone(),
+                        plan,
+                        requesters,
+                    );
+                    self.workflows.runs.insert(*execution, Arc::new(run));
+                }
                 self.workflows.change(*execution, |run| run.round = *attempt);
             }
-            Event::Workflow(event, _) => self.evolve_workflow(tenant, event),
+            Event::Workflow(event, _) => self.evolve_workflow(record, event),
             // Most records concern no workflow.
             _ if self.workflows.runs.is_empty() => {}
             Event::TaskScheduled {
@@ -166,13 +225,17 @@ impl Replica {
         }
     }
 
-    fn evolve_workflow(&mut self, tenant: TenantId, event: &WorkflowEvent) {
+    fn evolve_workflow(&mut self, record: &Record, event: &WorkflowEvent) {
+        let tenant = record.header.tenant;
         match event {
             WorkflowEvent::MatrixExpanded { run, step, matrix, .. } => {
-                self.workflows.change(*run, |run| run.expanded((*step).into(), matrix));
+                let sequence = self.is_metered().then_some(record.header.sequence);
+                self.workflows.change(*run, |run| run.expanded((*step).into(), matrix, sequence));
             }
             WorkflowEvent::WorkflowResumed { run, version, definition, kept, from, requesters, .. } => {
-                let mut resumed = WorkflowRun::new(tenant, *version, definition.clone(), requesters.clone());
+                let plan = self.workflows.plan_of(definition);
+                let mut resumed =
+                    WorkflowRun::new(tenant, *version, definition.clone(), plan, requesters.clone());
                 resumed.keep(kept, *from);
                 self.workflows.runs.insert(*run, Arc::new(resumed));
             }

@@ -15,56 +15,102 @@ use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
+use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::AfterCondition;
 use crate::timestamp::Timestamp;
-use crate::workflow::{Matrix, When, WorkflowEvent};
+use crate::workflow::{Axis, Matrix, Plan, PlannedStep, When, WorkflowEvent};
 
 impl ApplyContext<'_> {
     /// Starts the workflows whose resources are free, up to the bound.
     pub(in crate::replica) fn start_workflows(&mut self) {
-        for _ in 0..GRANTS_PER_COMMAND_MAX {
-            let Some(execution) = self.replica.queue.next_workflow() else { return };
-            if self.cancel_if_owner_disabled(execution) {
-                continue;
-            }
-            let Some(open) = self.replica.executions.get(&execution) else { return };
-            let attempt = open.attempts.saturating_add(1);
-            let holder = Holder::Cluster { since: Since };
-            self.record(open.tenant, Event::TaskStarted { task: open.task, execution, attempt, holder });
+        if self.replica.is_metered() {
+            return self.take_turns(
+                Work::Runs,
+                self.replica.queue.tenants_with_workflows(),
+                |step, tenant| {
+                    step.replica.queue.next_workflow_of(tenant).is_some_and(|run| step.start_workflow(run))
+                },
+            );
         }
+        for _ in 0..GRANTS_PER_COMMAND_MAX {
+            if !self.replica.queue.next_workflow().is_some_and(|run| self.start_workflow(run)) {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the run has left the queue.
+    fn start_workflow(&mut self, execution: ExecutionId) -> bool {
+        if self.cancel_if_owner_disabled(execution) {
+            return true;
+        }
+        let Some(open) = self.replica.executions.get(&execution) else { return false };
+        let (attempt, holder) = (open.attempts.saturating_add(1), Holder::Cluster { since: Since });
+        self.record(open.tenant, Event::TaskStarted { task: open.task, execution, attempt, holder });
+        let run = self.replica.workflow_run(execution);
+        self.charge(run.map_or(0, |run| run.definition.size() + planning_cost(&run.plan)));
+        true
     }
 
     /// Makes the moves that are due, up to the bound.
     pub(in crate::replica) fn follow_workflows(&mut self) {
-        for _ in 0..STEPS_PER_COMMAND_MAX {
-            let Some(id) = self.replica.workflows.due.first() else { return };
-            let Some(whole) = self.replica.executions.get(id).cloned() else { return };
-            let Some(run) = self.replica.workflow_run(whole.id) else { return };
-            let Some(next) = run.next_move() else { return };
-            for event in (Decider { replica: self.replica, whole: &whole, run, now: self.at }).events(next) {
-                if matches!(event, Event::TaskCompleted { .. }) {
-                    self.record_passed_deadlines(whole.tenant, whole.task);
-                }
-                self.record(whole.tenant, event);
-            }
-            self.continue_after(&whole);
+        if self.replica.is_metered() {
+            let tenants = self.replica.workflows.due.keys().copied().collect();
+            return self.take_turns(Work::Steps, tenants, |step, tenant| {
+                step.replica.next_run_of(tenant).is_some_and(|run| step.make_move(run))
+            });
         }
+        for _ in 0..STEPS_PER_COMMAND_MAX {
+            let due = self.replica.workflows.due.values();
+            let first = due.flat_map(|due| [due.unconditional.first(), due.growing.first()]).flatten().min();
+            if !first.copied().is_some_and(|run| self.make_move(run)) {
+                return;
+            }
+        }
+    }
+
+    /// Makes the next move of a run. Returns whether it has one.
+    fn make_move(&mut self, id: ExecutionId) -> bool {
+        let Some(whole) = self.replica.executions.get(&id).cloned() else { return false };
+        let Some(run) = self.replica.workflow_run(id) else { return false };
+        let Some(next) = run.next_move() else { return false };
+        // Every record of a run searches its steps for the next move.
+        self.charge(run.plan.steps.iter().map(|step| VISIT_COST + step.needs.len()).sum());
+        for event in
+            (Decider { context: self, replica: self.replica, whole: &whole, run, now: self.at }).events(next)
+        {
+            if matches!(event, Event::TaskCompleted { .. }) {
+                self.record_passed_deadlines(whole.tenant, whole.task);
+            }
+            self.record(whole.tenant, event);
+        }
+        self.continue_after(&whole);
+        true
     }
 }
 
+/// The units of work to make a plan, whether or not another run already has it.
+fn planning_cost(plan: &Plan) -> usize {
+    let cost = |step: &PlannedStep| {
+        RECORD_COST + JSON_BYTE_COST * step.definition.size() + step.needs.len() * step.ancestors.len()
+    };
+    plan.steps.iter().map(cost).sum()
+}
+
 /// A run together with its own execution, `whole`.
-struct Decider<'a> {
+struct Decider<'a, 'c> {
+    context: &'a ApplyContext<'c>,
     replica: &'a Replica,
     whole: &'a Execution,
     run: &'a WorkflowRun,
     now: Timestamp,
 }
 
-impl Decider<'_> {
+impl Decider<'_, '_> {
     fn events(&self, next: Move) -> Vec<Event> {
         match next {
             Move::Stop(step) => {
@@ -90,7 +136,11 @@ impl Decider<'_> {
         let planned = &self.run.plan.steps[step];
         let reads_values = !planned.step.condition.is_empty() || !planned.step.matrix.is_empty();
         let values = if reads_values {
-            self.replica.decision_values(self.whole, self.run, planned)
+            let (values, bytes) = self.replica.decision_values(self.whole, self.run, planned);
+            let expected: usize =
+                planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
+            self.context.charge(JSON_BYTE_COST * (bytes + expected));
+            values
         } else {
             Json::null()
         };
@@ -106,7 +156,11 @@ impl Decider<'_> {
         let kept_hosts = &self.run.steps[step].rollout.kept_hosts;
         let matrix = match &planned.each_host {
             Some(_) if !kept_hosts.is_empty() => Matrix::of_hosts(kept_hosts),
-            Some(hosts) => Matrix::of_hosts(&self.replica.hosts_matching(self.whole.tenant, &hosts.selector)),
+            Some(hosts) => {
+                let known = self.replica.agents.of(self.whole.tenant).count() + hosts.selector.names.len();
+                self.context.charge(VISIT_COST * known * (1 + hosts.selector.labels.len()));
+                Matrix::of_hosts(&self.replica.hosts_matching(self.whole.tenant, &hosts.selector))
+            }
             None if planned.step.matrix.is_empty() => {
                 return vec![if self.lacks_host(&planned.rules) {
                     self.skipped(step, None, SkipReason::HostUnavailable { since: Since })
@@ -114,7 +168,12 @@ impl Decider<'_> {
                     self.scheduled(step, None, false)
                 }];
             }
-            None => Matrix::of(&planned.step.matrix, &values),
+            None => {
+                let written = |axis: &Axis| if let Axis::Values(text) = axis { text.len() } else { 0 };
+                self.context
+                    .charge(2 * JSON_BYTE_COST * planned.step.matrix.values().map(written).sum::<usize>());
+                Matrix::of(&planned.step.matrix, &values)
+            }
         };
         match matrix {
             Ok(matrix) => {
@@ -199,13 +258,20 @@ impl Decider<'_> {
     }
 
     fn binding(&self, step: usize, item: Option<u32>) -> Arc<Binding> {
-        let matrix = self.run.steps[step].matrix.as_ref().zip(item);
-        let matrix = matrix.map(|(matrix, item)| Sealed::in_clear(matrix.item(item).into_bytes()));
+        let state = &self.run.steps[step];
+        let matrix = state.matrix.as_ref().zip(item);
+        // A large item refers to the record of its matrix, instead of repeating values that many items have.
+        let abbreviated =
+            state.matrix_record.and(matrix).and_then(|(matrix, item)| matrix.abbreviated_item(item));
+        let matrix_record = abbreviated.as_ref().and(state.matrix_record);
+        let matrix = abbreviated.or_else(|| matrix.map(|(matrix, item)| matrix.item(item)));
+        let matrix = matrix.map(|text| Sealed::in_clear(text.into_bytes()));
         let host = item.and_then(|item| self.host(step, item));
         Arc::new(Binding {
             step: Some(self.run.plan.steps[step].name.clone()),
             matrix,
             host,
+            matrix_record,
             ..Binding::default()
         })
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rollout::Rollout;
 use crate::codec::Since;
-use crate::execution::state::{CancelCause, Status};
+use crate::execution::state::{CancelCause, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
@@ -58,6 +58,9 @@ pub(super) struct StepState {
     pub(super) result_bytes: u64,
     #[serde(with = "Since::<20>")]
     pub(super) rollout: Rollout,
+    /// The sequence of the record that has its matrix.
+    #[serde(with = "Since::<23>")]
+    pub(super) matrix_record: Option<u64>,
 }
 
 /// What a run does next.
@@ -74,8 +77,13 @@ pub(super) enum Move {
 }
 
 impl WorkflowRun {
-    pub(super) fn new(tenant: TenantId, version: u32, definition: Sealed, requesters: Vec<Arc<str>>) -> Self {
-        let plan = Arc::new(Plan::of_sealed(&definition));
+    pub(super) fn new(
+        tenant: TenantId,
+        version: u32,
+        definition: Sealed,
+        plan: Arc<Plan>,
+        requesters: Vec<Arc<str>>,
+    ) -> Self {
         Self {
             tenant,
             version,
@@ -91,8 +99,8 @@ impl WorkflowRun {
     }
 
     /// Rebuilds what a snapshot omits.
-    pub(super) fn replan(&mut self) {
-        self.plan = Arc::new(Plan::of_sealed(&self.definition));
+    pub(super) fn replan(&mut self, plan: Arc<Plan>) {
+        self.plan = plan;
         self.steps.resize(self.plan.steps.len(), StepState::default());
     }
 
@@ -112,6 +120,13 @@ impl WorkflowRun {
     #[must_use]
     pub fn requesters(&self) -> &[Arc<str>] {
         &self.requesters
+    }
+
+    /// The item of one of its open steps as JSON text, if the step has a matrix.
+    #[must_use]
+    pub fn item_of(&self, occurrence: Occurrence) -> Option<String> {
+        let Occurrence::Step { step, item, .. } = occurrence else { return None };
+        Some(self.steps.get(usize::from(step))?.matrix.as_ref()?.item(item?))
     }
 
     /// The open executions of its steps.
@@ -188,11 +203,12 @@ impl WorkflowRun {
         self.to_stop.remove(&execution);
     }
 
-    pub(super) fn expanded(&mut self, step: usize, matrix: &Arc<Matrix>) {
+    pub(super) fn expanded(&mut self, step: usize, matrix: &Arc<Matrix>, sequence: Option<u64>) {
         let Some(state) = self.steps.get_mut(step) else { return };
         state.is_decided = true;
         state.items = Some(matrix.items());
         state.matrix = Some(matrix.clone());
+        state.matrix_record = sequence;
         state.continue_from(0);
         if self.plan.steps[step].each_host.is_some() {
             let kept = u32::try_from(state.kept_items.len()).unwrap_or(u32::MAX);

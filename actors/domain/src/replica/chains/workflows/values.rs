@@ -33,11 +33,11 @@ impl Replica {
             let document = format!(r#"{{"parameters":{}}}"#, execution.parameters().unwrap_or("{}"));
             return Some(AttemptValues { document, parameters: definition.ok()?.parameters });
         };
-        let matrix = execution.binding.as_ref().and_then(|binding| binding.matrix.as_ref()?.text());
+        let matrix = run.item_of(execution.occurrence);
         let document = format!(
             r#"{{"parameters":{},"matrix":{},"steps":{}}}"#,
             whole.parameters().unwrap_or("{}"),
-            matrix.unwrap_or("{}"),
+            matrix.as_deref().unwrap_or("{}"),
             run.steps_document(&planned.action_reads),
         );
         let checked =
@@ -62,21 +62,25 @@ impl Replica {
     }
 
     /// The document into which a step's `if` and `matrix` point: the run's cause, with `parameters` and `steps`.
+    /// Also returns the bytes that were parsed.
     pub(super) fn decision_values(
         &self,
         whole: &Execution,
         run: &WorkflowRun,
         planned: &PlannedStep,
-    ) -> Json {
-        let mut fields = match self.cause_of(whole).as_deref().and_then(Json::parse) {
+    ) -> (Json, usize) {
+        let cause = self.cause_of(whole);
+        let mut bytes = cause.as_ref().map_or(0, String::len);
+        let mut fields = match cause.as_deref().and_then(Json::parse) {
             Some(Json::Object(fields)) => fields,
             _ => BTreeMap::new(),
         };
         let steps = run.steps_document(&planned.decision_reads);
         for (name, text) in [("parameters", whole.parameters().unwrap_or("{}")), ("steps", &steps)] {
+            bytes += text.len();
             fields.extend(Json::parse(text).map(|value| (name.to_owned(), value)));
         }
-        Json::Object(fields)
+        (Json::Object(fields), bytes)
     }
 }
 

@@ -1,0 +1,135 @@
+//! Bounds the work of one log entry where a small command can cause much of it.
+//!
+//! Work is counted in units that every replica computes alike: about one for each byte that is copied. Each
+//! kind has its own budget, so that a backlog of one cannot starve another. The remainder stays in the state,
+//! and a later entry continues it.
+//!
+//! Invariant: an entry exceeds a budget by at most one indivisible piece of work, such as one step.
+
+use std::collections::BTreeMap;
+
+use super::Replica;
+use super::apply::ApplyContext;
+use crate::identifier::TenantId;
+use crate::limits::{UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
+use crate::task::state::Task;
+
+/// The format version from which work is metered, and steps count against quotas.
+pub const METERED_SINCE: u8 = 23;
+/// The cost of hashing and applying a record, besides its bytes.
+pub(super) const RECORD_COST: usize = 256;
+/// The cost of parsing or printing one byte of JSON.
+pub(super) const JSON_BYTE_COST: usize = 4;
+/// The cost of examining one task, step or host.
+pub(super) const VISIT_COST: usize = 16;
+/// A prime, so that multiples of it reach every position among the waiting tenants.
+const ROTATION: u64 = 1_000_003;
+
+/// A kind of work with its own budget.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Work {
+    /// Fires, timers and manual starts of [metered](Task::is_metered) tasks.
+    Starts,
+    /// Matching events against their listeners.
+    Events,
+    /// Steps of chains.
+    Chains,
+    /// Instants of backfills.
+    Backfills,
+    /// Planning the runs of workflows.
+    Runs,
+    /// Steps, items and hosts of workflows.
+    Steps,
+}
+
+/// What the current entry has spent. Snapshots are taken between entries, so they omit it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Budget {
+    index: u64,
+    spent: [usize; Work::Steps as usize + 1],
+    /// [`Work::Starts`] by tenant. Their proposer chooses the order, so tenants get shares instead of turns.
+    starts: BTreeMap<TenantId, usize>,
+}
+
+impl Budget {
+    /// Renews the budget, unless an earlier command was in the same entry.
+    pub(super) fn enter(&mut self, index: u64) {
+        if self.index != index {
+            *self = Self { index, ..Self::default() };
+        }
+    }
+}
+
+impl Task {
+    /// Whether starting it copies so much that the start may be left to a later entry.
+    #[must_use]
+    pub fn is_metered(&self) -> bool {
+        self.rules.has_parameters && self.definition.size() > UNMETERED_DEFINITION_BYTES_MAX
+    }
+}
+
+impl Replica {
+    pub(super) fn is_metered(&self) -> bool {
+        self.format >= METERED_SINCE
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Counts work that leaves no record.
+    pub(super) fn charge(&self, units: usize) {
+        self.work.set(self.work.get().saturating_add(units));
+    }
+
+    pub(super) fn budget_left(&self, kind: Work) -> usize {
+        if self.replica.is_metered() {
+            WORK_PER_ENTRY_MAX.saturating_sub(self.replica.budget.spent[kind as usize])
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// Runs `work`, and deducts what it costs from a budget.
+    pub(super) fn metered<T>(&mut self, kind: Work, work: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.work.get();
+        let outcome = work(self);
+        self.replica.budget.spent[kind as usize] += self.work.get() - before;
+        outcome
+    }
+
+    /// Whether a task can start in this entry. A tenant gets half of the budget.
+    pub(super) fn can_afford_start(&self, task: &Task) -> bool {
+        if !task.is_metered() || !self.replica.is_metered() {
+            return true;
+        }
+        let spent = self.replica.budget.starts.get(&task.tenant).copied().unwrap_or(0);
+        spent < WORK_PER_ENTRY_MAX / 2 && self.budget_left(Work::Starts) > 0
+    }
+
+    /// Deducts the start of a metered task from the budget and from its tenant's share.
+    pub(super) fn charge_start(&mut self, tenant: TenantId, units: usize) {
+        let budget = &mut self.replica.budget;
+        budget.spent[Work::Starts as usize] += units;
+        *budget.starts.entry(tenant).or_default() += units;
+    }
+
+    /// Rotates waiting work, so that the same tenants are not first in every entry.
+    pub(super) fn rotate<T>(&self, waiting: &mut [T]) {
+        if self.replica.is_metered() && !waiting.is_empty() {
+            let first = self.replica.budget.index.wrapping_mul(ROTATION) % waiting.len() as u64;
+            waiting.rotate_left(usize::try_from(first).unwrap_or(0));
+        }
+    }
+
+    /// Gives each tenant one turn after another, until the budget is spent. `turn` returns whether there was work.
+    pub(super) fn take_turns(
+        &mut self,
+        kind: Work,
+        mut tenants: Vec<TenantId>,
+        turn: fn(&mut Self, TenantId) -> bool,
+    ) {
+        self.rotate(&mut tenants);
+        while !tenants.is_empty() {
+            tenants.retain(|tenant| self.budget_left(kind) > 0 && self.metered(kind, |it| turn(it, *tenant)));
+        }
+    }
+}

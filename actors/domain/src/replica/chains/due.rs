@@ -1,0 +1,55 @@
+//! The steps of chains that are to be started or skipped, with an index by tenant.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+
+use super::runs::DueStep;
+use crate::execution::state::Occurrence;
+use crate::identifier::{TaskId, TenantId};
+
+pub(super) type StepKey = (Occurrence, TaskId);
+
+/// Dereferences to the steps of all tenants.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DueSteps {
+    all: BTreeMap<StepKey, DueStep>,
+    by_tenant: BTreeMap<TenantId, BTreeSet<StepKey>>,
+}
+
+impl Deref for DueSteps {
+    type Target = BTreeMap<StepKey, DueStep>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
+}
+
+impl DueSteps {
+    pub(super) fn insert(&mut self, key: StepKey, step: DueStep) {
+        // A join is keyed by a sequence number and its task, so one tenant's step can only replace its own.
+        self.by_tenant.entry(step.tenant).or_default().insert(key);
+        self.all.insert(key, step);
+    }
+
+    pub(super) fn remove(&mut self, key: &StepKey) -> Option<DueStep> {
+        let step = self.all.remove(key)?;
+        if self.by_tenant.get_mut(&step.tenant).is_some_and(|keys| keys.remove(key) && keys.is_empty()) {
+            self.by_tenant.remove(&step.tenant);
+        }
+        Some(step)
+    }
+
+    pub(super) fn forget(&mut self, tenant: TenantId) {
+        for key in self.by_tenant.remove(&tenant).unwrap_or_default() {
+            self.all.remove(&key);
+        }
+    }
+
+    pub(super) fn tenants(&self) -> Vec<TenantId> {
+        self.by_tenant.keys().copied().collect()
+    }
+
+    pub(super) fn first_of(&self, tenant: TenantId) -> Option<StepKey> {
+        self.by_tenant.get(&tenant)?.first().copied()
+    }
+}

@@ -1,0 +1,99 @@
+//! The files that a host's programs may use, and those that may become their artifacts.
+
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::launcher::check_sandbox_support;
+
+/// A host's rules for files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FileRules {
+    /// Confines programs, if set.
+    pub sandbox: Option<Sandbox>,
+    /// Directories in which any file may be an artifact, not only those that the attempt wrote.
+    pub artifact_directories: Vec<PathBuf>,
+    /// The host's own keys, configuration and data. They are never artifacts, and lie outside the sandbox.
+    pub private: Vec<PathBuf>,
+}
+
+/// What confined programs may use, in addition to their attempt's directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Sandbox {
+    /// Files and directories that they may read and execute.
+    pub read: Vec<PathBuf>,
+    /// Files and directories that they may also change.
+    pub write: Vec<PathBuf>,
+    /// Whether they may use the network.
+    pub network: bool,
+}
+
+impl Default for Sandbox {
+    fn default() -> Self {
+        Self { read: Vec::new(), write: Vec::new(), network: true }
+    }
+}
+
+impl Sandbox {
+    /// The paths that programs may read.
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.read.iter().chain(&self.write)
+    }
+}
+
+impl FileRules {
+    /// Parses a path of these rules.
+    ///
+    /// # Errors
+    /// A message, if it is not absolute or has a wildcard.
+    pub fn parse_path(text: &str) -> Result<PathBuf, String> {
+        if !text.starts_with('/') || text.contains(['*', '\0']) {
+            return Err(format!(
+                "`{text}` is not an absolute path without `*`; a directory includes everything below it"
+            ));
+        }
+        Ok(text.into())
+    }
+
+    /// Checks that this machine can enforce the sandbox, if there is one.
+    ///
+    /// # Errors
+    /// A message that says why no program runs, and the remedy.
+    pub fn check_enforceable(&self) -> Result<(), String> {
+        self.sandbox.as_ref().map_or(Ok(()), check_sandbox_support).map_err(|reason| {
+            format!("no program runs on this host, because its kernel cannot enforce execution.sandbox: {reason}; upgrade it, or remove the setting")
+        })
+    }
+
+    /// What is wrong with these rules on this machine.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let in_sandbox = self.sandbox.iter().flat_map(Sandbox::paths).map(|path| ("sandbox", path));
+        let listed =
+            in_sandbox.chain(self.artifact_directories.iter().map(|path| ("artifact_directories", path)));
+        let private = resolved(&self.private);
+        let problems = listed.filter_map(|(key, path)| {
+            let problem = match path.canonicalize() {
+                Ok(found) => private
+                    .contains(&found)
+                    .then(|| "it holds the host's own keys, configuration or data".to_owned())?,
+                Err(error) => error.to_string(),
+            };
+            Some(format!("execution.{key}: {} has no effect: {problem}", path.display()))
+        });
+        self.check_enforceable().err().into_iter().chain(problems).collect()
+    }
+}
+
+/// The paths that exist, without symbolic links.
+pub(crate) fn resolved<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Vec<PathBuf> {
+    paths.into_iter().filter_map(|path| path.canonicalize().ok()).collect()
+}
+
+/// Whether a resolved path is one of `directories`, or below one.
+pub(crate) fn is_within<'a>(path: &Path, directories: impl IntoIterator<Item = &'a PathBuf>) -> bool {
+    resolved(directories).iter().any(|directory| path.starts_with(directory))
+}

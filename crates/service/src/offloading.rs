@@ -1,0 +1,73 @@
+//! Moves work off the calling thread when user input can make it long: validating documents, and reading large runs.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use escapement_domain::task::parameters::Parameter;
+use escapement_executor::{is_quick_to_check, run_for_tenant};
+use escapement_formats::json::{self, Node, ValidationError};
+
+use crate::Service;
+use crate::caller::Caller;
+
+/// Bytes of a definition whose validation is cheaper than passing it to another thread.
+const QUICK_DEFINITION_BYTES_MAX: usize = 8 * 1024;
+
+/// Whether validating a definition can take long. Its parameters' schemas are compiled, and check their defaults.
+pub(crate) fn is_slow_definition(node: Node<'_>) -> bool {
+    let text = node.text();
+    // A key may be spelled with escapes.
+    text.len() > QUICK_DEFINITION_BYTES_MAX || text.contains("parameters") || text.contains("\\u")
+}
+
+/// Whether validating the values in a request can take long.
+pub(crate) fn are_slow_values(declared: &BTreeMap<String, Parameter>, body: Node<'_>) -> bool {
+    !declared.is_empty() && !is_quick_to_check(declared, body.text().len())
+}
+
+impl Service {
+    /// Lets validation use other threads from now on. The simulator does not call it, because it has only one.
+    pub fn validate_in_background(&self) {
+        self.has_threads.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs `work` within the share of the caller's tenant.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        self.offload(caller.tenant(), |_| work()).await
+    }
+
+    /// Runs `work` within the share of a tenant. A run can have millions of rows, so reading them belongs here.
+    pub(crate) async fn offload<T: Send + 'static>(
+        &self,
+        tenant: &str,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        if !self.has_threads.load(Ordering::Relaxed) {
+            return work(self);
+        }
+        let service = self.clone();
+        run_for_tenant(tenant, move || work(&service)).await
+    }
+
+    /// Validates a document, on another thread if that is slow.
+    pub(crate) async fn validate<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        node: Node<'_>,
+        is_slow: bool,
+        check: impl FnOnce(Node<'_>) -> Result<T, Vec<ValidationError>> + Send + 'static,
+    ) -> Result<T, Vec<ValidationError>> {
+        if !is_slow {
+            return check(node);
+        }
+        let text = node.text().to_owned();
+        let unreadable = |error: json::JsonError| {
+            vec![ValidationError { pointer: String::new(), detail: error.to_string() }]
+        };
+        self.compute(caller, move || check(json::parse(text.as_bytes()).map_err(unreadable)?)).await
+    }
+}

@@ -1,0 +1,233 @@
+//! Validates and authorizes the definition of a new or changed task.
+
+use std::borrow::{Borrow, Cow};
+
+use escapement_boxed::boxed;
+use escapement_documents::tasks::{
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, predecessor_names,
+};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::rules::Timing;
+use escapement_domain::task::state::Task;
+use escapement_formats::json::{Node, ValidationError};
+use escapement_security::Permission;
+
+use super::TaskService;
+use super::redaction::restore;
+use super::short_form::point_into;
+use crate::access::task_rights::OwnedTask;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::offloading::is_slow_definition;
+
+impl<'a> TaskService<'a> {
+    /// Validates a new task; `pointer` is its position in the document. With an idempotency key, a time in
+    /// the past is not rejected here, because the request may have been executed before that time passed.
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    pub fn check_new(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        self.check_new_among(caller, node, pointer, &TaskNames::new())
+    }
+
+    /// Like [`TaskService::check_new`], for a task that may refer to its predecessors by [these
+    /// names](crate::tasks::TaskService::names_in).
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    pub fn check_new_among(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let checked = self.validator(caller, creation(caller), pointer, names)(node)?;
+        self.authorize_creation(caller, checked, node, pointer, names)
+    }
+
+    /// Like [`TaskService::check_new_among`], on another thread if it can take long.
+    ///
+    /// # Errors
+    /// All validation errors, at least one.
+    #[boxed('a)]
+    pub async fn validate_new(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let checked = self.read_definition(caller, node, pointer, creation(caller), names).await?;
+        self.authorize_creation(caller, checked, node, pointer, names)
+    }
+
+    fn authorize_creation(
+        self,
+        caller: &Caller,
+        mut checked: ValidatedTask,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let task = OwnedTask::written(&caller.principal.subject, &checked.definition);
+        let caller = match caller.acting_on(&[task], |principal| principal.may(Permission::CreateTasks)) {
+            Ok(acting) => acting,
+            Err(_) if caller.may_on_some_tasks(Permission::CreateTasks).is_ok() => {
+                return Err(ungranted_labels(caller, pointer));
+            }
+            // Creating it is denied.
+            Err(_) => Cow::Borrowed(caller),
+        };
+        self.check_references(&caller, &checked.definition, node, pointer, names)?;
+        self.check_offline(&caller, &checked.definition, pointer)?;
+        if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
+            point_into(node, pointer, &mut errors);
+            return Err(errors);
+        }
+        Ok(checked)
+    }
+
+    async fn read_definition(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        pointer: &str,
+        purpose: Purpose,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        if !is_slow_definition(node) {
+            return self.validator(caller, purpose, pointer, names)(node);
+        }
+        // An apply resolves thousands of names, of which each task needs a few.
+        let own = predecessor_names(node)
+            .into_iter()
+            .filter_map(|name| Some((name.clone(), names.get(&name)?.clone())));
+        let check = self.validator(caller, purpose, pointer.to_owned(), own.collect::<TaskNames>());
+        self.validate(caller, node, true, check).await
+    }
+
+    /// The validation of a definition by itself. It borrows nothing from the service or the caller.
+    fn validator<P: AsRef<str>, N: Borrow<TaskNames>>(
+        self,
+        caller: &Caller,
+        purpose: Purpose,
+        pointer: P,
+        names: N,
+    ) -> impl FnOnce(Node<'_>) -> Result<ValidatedTask, Vec<ValidationError>> + use<P, N> {
+        let (now, programs, rules) = (self.now(), self.programs_offered(), self.process_rules.get());
+        let tenant = caller.tenant().to_owned();
+        let manages_cluster = caller.may(Permission::ManageCluster).is_ok();
+        let audits = caller.may(Permission::Audit).is_ok();
+        move |node| {
+            let context = ValidationContext {
+                now,
+                purpose,
+                programs: &programs,
+                tenant: &tenant,
+                rules: &rules,
+                manages_cluster,
+                audits,
+            };
+            check_among(node, pointer.as_ref(), &context, names.borrow())
+        }
+    }
+
+    /// Checks the tasks and roles that a definition refers to.
+    fn check_references(
+        self,
+        caller: &Caller,
+        definition: &Definition,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<(), Vec<ValidationError>> {
+        let mut errors = self.access_service().scope_errors(caller, definition, pointer, names);
+        errors.extend(self.unknown_roles(definition, pointer));
+        point_into(node, pointer, &mut errors);
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+
+    pub(crate) fn programs_offered(self) -> ProgramsOffered {
+        self.deps.machine.read(|replica| ProgramsOffered::by(replica.workers()))
+    }
+
+    /// Validates a replacement for a task's definition.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] with all validation errors, or an error if the task does not exist or the
+    /// caller may not change it.
+    #[boxed('a)]
+    pub async fn check_replacement(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        node: Node<'_>,
+    ) -> Result<ValidatedTask, ServiceError> {
+        let task = self.require_task(caller, id).await?;
+        caller.may_change_task(&task)?;
+        let names = self.names_in(caller, &[node]).await?;
+        self.check_replacement_among(caller, &task, node, "", &names).await
+    }
+
+    /// Like [`TaskService::check_replacement`], for an authorized caller and with task names already resolved.
+    pub(crate) async fn check_replacement_among(
+        self,
+        caller: &Caller,
+        task: &Task,
+        node: Node<'_>,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Result<ValidatedTask, ServiceError> {
+        let once_at = match task.rules.timing {
+            Timing::Once { at, .. } => Some(at),
+            Timing::Recurring | Timing::Unscheduled => None,
+        };
+        let invalid = |faults| ServiceError::Invalid { faults };
+        let mut checked = self
+            .read_definition(caller, node, pointer, Purpose::Replace { once_at }, names)
+            .await
+            .map_err(invalid)?;
+        // One grant must cover the task before and after, or the change could move it into somebody else's labels.
+        let versions = [task.into(), OwnedTask::written(&task.owner, &checked.definition)];
+        let acting = caller.acting_on(&versions, |principal| principal.may_change(&task.owner));
+        let caller = &*acting.map_err(|_| invalid(ungranted_labels(caller, pointer)))?;
+        self.check_references(caller, &checked.definition, node, pointer, names).map_err(invalid)?;
+        let present = task.definition.open_definition()?;
+        restore(&mut checked.definition.action, &present.action);
+        self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
+            |mut errors| {
+                point_into(node, pointer, &mut errors);
+                ServiceError::Invalid { faults: errors }
+            },
+        )?;
+        // A limit may be newer than the task, and applying an unchanged file must still succeed.
+        if checked.definition != present {
+            self.check_offline(caller, &checked.definition, pointer)
+                .map_err(|faults| ServiceError::Invalid { faults })?;
+        }
+        Ok(checked)
+    }
+}
+
+fn creation(caller: &Caller) -> Purpose {
+    if caller.idempotency.is_some() { Purpose::CreateUnderKey } else { Purpose::Create }
+}
+
+fn ungranted_labels(caller: &Caller, pointer: &str) -> Vec<ValidationError> {
+    let writes = [Permission::CreateTasks, Permission::ChangeOwnTasks, Permission::ChangeTasks];
+    let grants =
+        caller.principal.grants().filter(|grant| writes.iter().any(|permission| grant.has(*permission)));
+    let labels: Vec<String> = grants.map(|grant| grant.labels.join(" and ")).collect();
+    let detail = format!(
+        "your grants only allow writing tasks that have, and keep, the labels {}",
+        labels.join(", or ")
+    );
+    vec![ValidationError { pointer: format!("{pointer}/labels"), detail }]
+}

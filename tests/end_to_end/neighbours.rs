@@ -1,0 +1,63 @@
+//! One tenant's largest inputs, beside another tenant's schedule.
+
+use serde_json::{Map, Value, json};
+
+use crate::harness::cluster::Cluster;
+use crate::harness::definitions::{
+    await_count, await_status, every_second, executions, manual, noop, run, with,
+};
+use crate::harness::wait::{millis, until};
+
+fn named(count: usize, value: &Value) -> Map<String, Value> {
+    (0..count).map(|number| (format!("n{number}"), value.clone())).collect()
+}
+
+#[test]
+#[ignore = "long"]
+fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits() {
+    let cluster = Cluster::start(1);
+    let [quiet, busy] =
+        ["quiet", "busy"].map(|tenant| cluster.any().with_token(&cluster.mint("ada", tenant, &["admin"])));
+    until("the cluster has adopted its format", || {
+        busy.send("DELETE", "/api/grants/none", &[], None).status == 404
+    });
+    let queued = json!({ "type": "queue", "queue": "unattended" });
+    let step = json!({ "matrix": { "large": "{{parameters.large}}", "n": "{{parameters.list}}" }, "action": queued });
+    let parameters = json!({ "large": { "default": ["x".repeat(60_000)] }, "list": { "default": Vec::from_iter(0..1_000) } });
+    let matrix = busy.create_id(&json!({ "name": "matrix", "trigger": manual(), "parameters": parameters, "steps": named(64, &step) }));
+    let listener = noop("listener", &json!({ "type": "event", "name": "push" }));
+    let listener = with(listener, json!({ "parameters": named(64, &json!({ "from": "/event/payload" })) }));
+    busy.post("/api/scheduled-tasks/bulk", &json!(vec![listener; 200])).expect(200);
+    let default: String = (0..60_000_u32)
+        .map(|number| ['a', 'b'][number.wrapping_mul(number).count_ones() as usize % 2])
+        .collect();
+    let with_pattern = |pattern| {
+        with(
+            noop("pattern", &manual()),
+            json!({ "parameters": { "a": { "not": { "pattern": pattern }, "default": default } } }),
+        )
+    };
+
+    let task = quiet.create_id(&noop("every second", &every_second()));
+    await_count(&quiet, &task, "succeeded", 1);
+    let large_run = run(&busy, &matrix);
+    busy.post("/api/events", &json!({ "name": "push", "payload": ["y".repeat(16_000)] })).expect(202);
+    busy.post("/api/scheduled-tasks", &with_pattern("[ab]*a[ab]{5000}[^ab]")).expect(422);
+    std::thread::scope(|threads| {
+        for _ in 0..4 {
+            threads.spawn(|| busy.create(&with_pattern("[ab]*a[ab]{900}[^ab]")));
+        }
+    });
+    await_count(&quiet, &task, "succeeded", 12);
+    assert!(busy.post(&format!("/api/runs/{large_run}/cancel"), &Value::Null).status < 300);
+    await_status(&busy, &large_run, "cancelled");
+    await_count(&quiet, &task, "succeeded", executions(&quiet, &task).len() + 1);
+    let started =
+        executions(&quiet, &task).into_iter().filter(|execution| !execution["started_at"].is_null());
+    let lateness: Vec<i64> = started
+        .map(|execution| millis(&execution["started_at"]) - millis(&execution["scheduled_at"]))
+        .collect();
+    println!("lateness in ms: {lateness:?}");
+    assert!(lateness.iter().all(|late| *late < 1_000), "{lateness:?}");
+    assert!(executions(&quiet, &task).iter().all(|execution| execution["status"] != "skipped"));
+}

@@ -1,0 +1,89 @@
+//! `execution.sandbox`, on the kernel that runs the tests.
+
+use std::fs;
+use std::process::Command;
+
+use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+use serde_json::json;
+
+use crate::harness::api::Api;
+use crate::harness::definitions::{execution, manual, run, script, with};
+use crate::harness::development::Development;
+use crate::harness::target::Target;
+use crate::harness::wait::eventually;
+
+const LANDLOCK_CREATE_RULESET: i64 = 444;
+const UNSUPPORTED: &str = "cannot enforce execution.sandbox";
+
+fn confined(mut command: Command, settings: &str) -> Command {
+    command.env("ESCAPEMENT__EXECUTION__SANDBOX", format!("{{ {settings} }}"));
+    command
+}
+
+fn succeeds(api: &Api, line: &str) -> bool {
+    let mut task = with(script("job", &manual(), line), json!({ "retry": { "max_attempts": 1 } }));
+    task["action"]["program"] = "/bin/bash".into();
+    let id = run(api, &api.create_id(&task));
+    let status = eventually("the job ends", || {
+        Some(execution(api, &id)["status"].clone())
+            .filter(|status| *status == "succeeded" || *status == "failed")
+    });
+    status == "succeeded"
+}
+
+#[test]
+fn programs_use_only_the_listed_paths_and_no_network() {
+    let mut development = Development::start();
+    let (target, outside) = (Target::start(), tempfile::tempdir().expect("a temporary directory"));
+    let (root, data, outside) = (development.scratch_dir(), development.data(), outside.path().display());
+    fs::create_dir(root.join("out")).and_then(|()| fs::write(root.join("input"), "")).expect("written");
+    let (root, data) = (root.display(), data.display());
+    let address = target.url("").replace("http://", "").replace(':', "/");
+    let denied = [
+        format!("echo > {outside}/file"),
+        format!("cat {outside}/file"),
+        format!("echo > {root}/input"),
+        format!("cat {data}/jwt.key"),
+        format!("ln -s {data}/jwt.key key && cat key"),
+        format!("exec 3<> /dev/tcp/{address}"),
+        format!("exec 3<> /dev/udp/{address}"),
+    ];
+    denied.iter().for_each(|line| assert!(succeeds(&development.api(), line), "without a sandbox: {line}"));
+
+    development.node.kill();
+    let settings = format!(
+        r#"read = ["/usr", "/bin", "/lib", "/etc", "/proc", "{root}"], write = ["{root}/out"], network = false"#
+    );
+    development.restart_as(|command| confined(command, &settings));
+    let api = development.api();
+    if development.node.printed().contains(UNSUPPORTED) {
+        assert!(std::env::var_os("CI").is_none(), "Landlock is required in CI");
+        return println!("skipped: this kernel has no Landlock");
+    }
+    let allowed = format!(
+        "cat {root}/input > {root}/out/copy && mktemp > ~/name && echo 1 > $ESCAPEMENT_RESULT_FILE 2> /dev/null"
+    );
+    assert!(succeeds(&api, &allowed));
+    assert!(!succeeds(&api, &format!("cat /proc/{}/environ", development.node.pid().as_raw_nonzero())));
+    denied.iter().for_each(|line| assert!(!succeeds(&api, line), "{line}"));
+}
+
+#[test]
+fn a_node_whose_kernel_has_no_landlock_says_so_and_runs_no_program() {
+    // The node inherits this thread's filter, under which the call does not exist.
+    let absent = SeccompAction::Errno(rustix::io::Errno::NOSYS.raw_os_error().unsigned_abs());
+    let architecture = std::env::consts::ARCH.try_into().expect("supported");
+    let filter = SeccompFilter::new(
+        [(LANDLOCK_CREATE_RULESET, Vec::new())].into(),
+        SeccompAction::Allow,
+        absent,
+        architecture,
+    );
+    seccompiler::apply_filter(&BpfProgram::try_from(filter.expect("valid")).expect("valid"))
+        .expect("applied");
+    let development = Development::start_as(|command| confined(command, r#"read = ["/usr"]"#));
+    let api = development.api();
+    assert!(development.node.printed().contains(UNSUPPORTED));
+    assert!(api.get("/api/cluster/status").to_string().contains(UNSUPPORTED));
+    assert_eq!(api.post("/api/scheduled-tasks", &script("job", &manual(), "true")).status, 422);
+}
