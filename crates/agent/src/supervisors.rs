@@ -18,6 +18,7 @@ use escapement_actors::ports::{AttemptFailure, Clock as _};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
 use escapement_executor::ProcessDefaults;
+use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Fuse};
@@ -28,7 +29,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::inputs::{InputSource, stage};
 use super::journal::{AttemptFiles, Journal};
-use super::process_identity::{ProcessIdentity, boot_id};
+use super::process_identity::ProcessIdentity;
 use super::settings::HostSettings;
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
 use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};

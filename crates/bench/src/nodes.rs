@@ -14,6 +14,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::Connection;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
+use escapement_executor::procfs::{ProcessStat, memory_bytes};
 use escapement_security::{Keys, Role, random_secret, write_secret};
 use reqwest::Url;
 
@@ -340,25 +341,13 @@ fn free_ports(count: usize) -> Result<Vec<u16>, Failure> {
     ports.map_err(|error| Failure::stopped(format!("no free port on loopback: {error}")))
 }
 
-/// Reads a process's time in user and system mode from /proc (proc_pid_stat(5), fields 14 and 15).
+/// A process's time in user and system mode.
 fn cpu_seconds(process: u32) -> Option<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The process name before the `)` may contain any character.
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let ticks = fields.next()?.parse::<f64>().ok()? + fields.next()?.parse::<f64>().ok()?;
-    Some(ticks / TICKS_PER_SECOND)
+    Some(ProcessStat::of(process).ok()?.cpu_ticks as f64 / TICKS_PER_SECOND)
 }
 
-/// Reads each process's parent from /proc (proc_pid_stat(5), field 4).
 fn parents() -> BTreeMap<u32, u32> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let parent = |entry: fs::DirEntry| {
-        let process = entry.file_name().to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-        let parent = stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()?;
-        Some((process, parent))
-    };
-    entries.filter_map(parent).collect()
+    ProcessStat::all().unwrap_or_default().iter().map(|process| (process.pid, process.parent)).collect()
 }
 
 fn descendants(of: &[u32], parents: &BTreeMap<u32, u32>) -> u64 {
@@ -376,10 +365,7 @@ fn descendants(of: &[u32], parents: &BTreeMap<u32, u32>) -> u64 {
 
 /// Reads a memory field of a process from /proc (proc_pid_status(5)).
 pub(crate) fn memory_mib(process: u32, field: &str) -> Option<f64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
-    let kib: f64 = line.trim().trim_end_matches("kB").trim().parse().ok()?;
-    Some(kib / 1_024.0)
+    Some(memory_bytes(process, "status", &[field])? as f64 / f64::from(1 << 20))
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod offload;
 mod output;
 mod parameters;
 mod process;
+pub mod procfs;
 mod released;
 mod reloading;
 mod removal;

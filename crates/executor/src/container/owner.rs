@@ -10,11 +10,11 @@ use rustix::io::Errno;
 use rustix::process::{Pid, geteuid, getpid, test_kill_process};
 use sha2::{Digest as _, Sha256};
 
+use crate::procfs::{ProcessStat, boot_id};
+
 const NAME_PREFIX: &str = "escapement-";
 /// The number of hexadecimal digits of the boot id that are kept.
 const BOOT_DIGITS: usize = 8;
-/// The position of `starttime` in `/proc/PID/stat`, counted from the field after the name.
-const START_TIME_FIELD: usize = 19;
 
 /// A process, distinguished from every other that ever ran on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +28,12 @@ pub(super) struct Owner {
 impl Owner {
     pub(super) fn current() -> Result<Self, String> {
         let read = || {
-            let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+            let boot = boot_id().ok()?;
             Some(Self {
                 boot: boot.get(..BOOT_DIGITS)?.to_owned(),
                 pid_namespace: std::fs::metadata("/proc/self/ns/pid").ok()?.ino(),
                 pid: getpid(),
-                start_time: start_time(getpid())?,
+                start_time: stat_of(getpid())?.start_time,
             })
         };
         read().ok_or_else(|| "cannot read this process's boot id and start time from /proc".to_owned())
@@ -62,23 +62,13 @@ impl Owner {
         }
         self.pid_namespace == own.pid_namespace
             && (test_kill_process(self.pid) == Err(Errno::SRCH)
-                || is_zombie(self.pid)
-                || start_time(self.pid).is_some_and(|found| found != self.start_time))
+                // An orphan stays in the process table until init gets to it.
+                || stat_of(self.pid).is_some_and(|found| found.has_exited || found.start_time != self.start_time))
     }
 }
 
-fn start_time(pid: Pid) -> Option<u64> {
-    stat_field(pid, START_TIME_FIELD)
-}
-
-/// An orphan stays in the process table until init gets to it.
-fn is_zombie(pid: Pid) -> bool {
-    stat_field(pid, 0) == Some('Z')
-}
-
-fn stat_field<T: std::str::FromStr>(pid: Pid, position: usize) -> Option<T> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    stat.rsplit_once(')')?.1.split_whitespace().nth(position)?.parse().ok()
+fn stat_of(pid: Pid) -> Option<ProcessStat> {
+    ProcessStat::of(pid.as_raw_nonzero().get().unsigned_abs()).ok()
 }
 
 /// The label of the containers of this machine and user. Machines that share an engine have different boot
@@ -116,7 +106,7 @@ mod tests {
         let mut child = std::process::Command::new("/bin/true").spawn().expect("started");
         let pid = Pid::from_child(&child);
         waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).expect("exited");
-        let owner = Owner { pid, start_time: start_time(pid).expect("listed"), ..own.clone() };
+        let owner = Owner { pid, start_time: stat_of(pid).expect("listed").start_time, ..own.clone() };
         assert!(owner.has_exited(&own));
         child.wait().expect("reaped");
     }

@@ -9,6 +9,8 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{self, Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus};
 
+use crate::procfs::ProcessStat;
+
 /// Poll interval while killed processes exit, before scanning for others. The next constant is the number of
 /// polls.
 const KILL_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -58,8 +60,8 @@ impl ProcessTree {
         }
         while !self.reap_all(|| false)? {
             // Orphans become our children, so each round reaches one more generation.
-            for child in children()? {
-                let _ = process::kill_process(child.pid, Signal::KILL);
+            for child in children()?.iter().filter_map(|child| Pid::from_raw(child.pid.try_into().ok()?)) {
+                let _ = process::kill_process(child, Signal::KILL);
             }
             let _ = process::waitid(WaitId::All, WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
         }
@@ -78,62 +80,38 @@ pub(super) fn has_exited(child: Pid) -> io::Result<bool> {
     Ok(process::waitid(WaitId::Pid(child), options)?.is_some())
 }
 
+fn id_of(pid: Pid) -> u32 {
+    pid.as_raw_nonzero().get().unsigned_abs()
+}
+
 /// Whether processes remain in a group whose leader has exited. Orphans are children of this process.
 pub(super) fn has_running_members(group: Pid) -> bool {
     children()
-        .is_ok_and(|children| children.iter().any(|child| child.group == Some(group) && !child.is_zombie))
+        .is_ok_and(|children| children.iter().any(|child| child.group == id_of(group) && !child.has_exited))
 }
 
 /// Lists the running descendants of this process by name and id.
 pub(super) fn running() -> io::Result<Vec<String>> {
-    let all = processes()?;
-    let mut family = HashSet::from([process::getpid()]);
+    let all = ProcessStat::all()?;
+    let mut family = HashSet::from([std::process::id()]);
     loop {
         let known = family.len();
-        let is_descendant = |of: &&Process| of.parent.is_some_and(|parent| family.contains(&parent));
-        let found: Vec<Pid> = all.iter().filter(is_descendant).map(|process| process.pid).collect();
+        let found: Vec<u32> = all
+            .iter()
+            .filter(|process| family.contains(&process.parent))
+            .map(|process| process.pid)
+            .collect();
         family.extend(found);
         if family.len() == known {
             break;
         }
     }
-    family.remove(&process::getpid());
-    let running = all.into_iter().filter(|process| family.contains(&process.pid) && !process.is_zombie);
-    Ok(running.map(|process| format!("{} ({})", process.name, process.pid.as_raw_nonzero())).collect())
-}
-
-struct Process {
-    pid: Pid,
-    parent: Option<Pid>,
-    group: Option<Pid>,
-    name: String,
-    is_zombie: bool,
+    family.remove(&std::process::id());
+    let running = all.into_iter().filter(|process| family.contains(&process.pid) && !process.has_exited);
+    Ok(running.map(|process| format!("{} ({})", process.name, process.pid)).collect())
 }
 
 /// Lists the children of this process, including adopted orphans.
-fn children() -> io::Result<Vec<Process>> {
-    let own = Some(process::getpid());
-    Ok(processes()?.into_iter().filter(|process| process.parent == own).collect())
-}
-
-/// Lists the processes of this machine.
-fn processes() -> io::Result<Vec<Process>> {
-    let mut processes = Vec::new();
-    for entry in std::fs::read_dir("/proc")? {
-        let Ok(entry) = entry else { continue };
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw)
-        else {
-            continue;
-        };
-        // It may have ended since.
-        let Ok(stat) = std::fs::read_to_string(entry.path().join("stat")) else { continue };
-        // `pid (name) state parent group …`, and a name may hold anything.
-        let (head, rest) = stat.rsplit_once(')').unwrap_or_default();
-        let name = head.split_once('(').map_or("", |(_, name)| name).to_owned();
-        let mut fields = rest.split_whitespace();
-        let is_zombie = fields.next() == Some("Z");
-        let [parent, group] = [(); 2].map(|()| Pid::from_raw(fields.next()?.parse().ok()?));
-        processes.push(Process { pid, parent, group, name, is_zombie });
-    }
-    Ok(processes)
+fn children() -> io::Result<Vec<ProcessStat>> {
+    Ok(ProcessStat::all()?.into_iter().filter(|process| process.parent == std::process::id()).collect())
 }

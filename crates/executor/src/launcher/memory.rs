@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use rustix::process::{self, Pid};
+use crate::procfs::memory_bytes;
 
 /// The assumed maximum growth of a program, in bytes per millisecond.
 const GROWTH_PER_MS: u64 = 4 << 20;
@@ -24,7 +24,7 @@ pub(super) fn check(limit: u64) -> Option<Duration> {
 
 fn used(limit: u64) -> u64 {
     let family = descendants();
-    let sum = |of: fn(&str) -> Option<u64>| family.iter().filter_map(|pid| of(pid)).sum::<u64>();
+    let sum = |of: fn(u32) -> Option<u64>| family.iter().filter_map(|pid| of(*pid)).sum::<u64>();
     match sum(resident_bytes) {
         // Proportional accounting walks every page, so it is used only when the cheap sum exceeds the limit.
         resident_total if resident_total > limit => {
@@ -35,46 +35,26 @@ fn used(limit: u64) -> u64 {
 }
 
 /// A process's memory, with shared pages counted in full.
-fn resident_bytes(pid: &str) -> Option<u64> {
-    kib(&format!("/proc/{pid}/status"), &["RssAnon:", "RssShmem:", "VmSwap:"])
+fn resident_bytes(pid: u32) -> Option<u64> {
+    memory_bytes(pid, "status", &["RssAnon:", "RssShmem:", "VmSwap:"])
 }
 
 /// A process's memory, with shared pages counted proportionally (PSS).
-fn proportional_bytes(pid: &str) -> Option<u64> {
-    kib(&format!("/proc/{pid}/smaps_rollup"), &["Pss_Anon:", "Pss_Shmem:", "SwapPss:"])
-}
-
-/// Sums lines such as `RssAnon:  120 kB`, in bytes. Returns `None` if the process is gone or the lines are
-/// missing.
-fn kib(file: &str, names: &[&str]) -> Option<u64> {
-    let text = fs::read_to_string(file).ok()?;
-    let value = |line: &str| {
-        let (name, value) = line.split_once(char::is_whitespace)?;
-        names.contains(&name).then(|| value.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()).flatten()
-    };
-    let found: Vec<u64> = text.lines().filter_map(value).collect();
-    (!found.is_empty()).then(|| found.iter().sum::<u64>() * 1_024)
+fn proportional_bytes(pid: u32) -> Option<u64> {
+    memory_bytes(pid, "smaps_rollup", &["Pss_Anon:", "Pss_Shmem:", "SwapPss:"])
 }
 
 /// The descendants of this process, from the `children` files in `/proc`.
-fn descendants() -> BTreeSet<String> {
+fn descendants() -> BTreeSet<u32> {
     let mut family = BTreeSet::new();
-    let mut new = vec![pid_text(process::getpid())];
+    let mut new = vec![std::process::id()];
     while let Some(parent) = new.pop() {
         let Ok(threads) = fs::read_dir(format!("/proc/{parent}/task")) else { continue };
         for thread in threads.flatten() {
             let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-            new.extend(
-                children
-                    .split_whitespace()
-                    .filter(|child| family.insert((*child).to_owned()))
-                    .map(Into::into),
-            );
+            let children = children.split_whitespace().filter_map(|child| child.parse().ok());
+            new.extend(children.filter(|child| family.insert(*child)));
         }
     }
     family
-}
-
-fn pid_text(pid: Pid) -> String {
-    pid.as_raw_nonzero().to_string()
 }

@@ -511,3 +511,34 @@ async fn killing_the_guardian_kills_the_process_group() {
     assert_eq!(error, "the program's guardian process exited unexpectedly; the program was killed");
     until("the group is gone", || !pids_in(&pids).iter().any(|pid| is_alive(pid))).await;
 }
+
+/// The kernel cuts this name off inside a character.
+const LONG_NAME: &str = "ääääääää";
+
+#[tokio::test]
+async fn a_name_that_is_not_utf_8_hides_no_process() {
+    let hungry = format!("cp /usr/bin/tail {LONG_NAME}; exec ./{LONG_NAME} /dev/zero");
+    let limits = ProcessLimits {
+        memory: Some(32 << 20),
+        cpu_time: Some(Span::seconds(2)),
+        ..ProcessLimits::default()
+    };
+    let (end, _) = run_to_end(ProcessAction { limits, ..shell(&hungry) }, Span::minutes(1)).await;
+    assert!(
+        matches!(&end, AttemptEnd::Failed(failure) if failure.error.contains("limits.memory")),
+        "{end:?}"
+    );
+
+    let escaping = format!("cp /bin/sleep {LONG_NAME}; setsid ./{LONG_NAME} 100 & echo $!; exec sleep 100");
+    let (_, output) = run_to_end(shell(&escaping), Span::seconds(1)).await;
+    assert!(!is_alive(&output.of(OutputStream::Stdout)[0]));
+}
+
+async fn run_to_end(action: ProcessAction, timeout: Span) -> (AttemptEnd, Arc<Captured>) {
+    let (directory, output) = (tempfile::tempdir().expect("temporary directory"), Captured::new());
+    let order = AttemptOrder { timeout, ..order(Action::Process(action)) };
+    let finished = executor(directory.path(), ProcessPolicy::Any)
+        .run(order, output.clone(), CancellationToken::new())
+        .await;
+    (finished.end, output)
+}
