@@ -163,15 +163,19 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/escapement}
             - {name: temporary, mountPath: /tmp}
-            - {name: configuration, mountPath: /etc/escapement/cluster.toml, subPath: cluster.toml}
-            - {name: keys, mountPath: /etc/escapement/keys, readOnly: true}
+            # A whole volume, because a file that is mounted with subPath never changes, and a reload would not see it.
+            - {name: configuration, mountPath: /etc/escapement, readOnly: true}
       volumes:
         - name: temporary
           emptyDir: {}
         - name: configuration
-          configMap: {name: escapement}
-        - name: keys
-          secret: {secretName: escapement-keys, defaultMode: 0440}
+          projected:
+            defaultMode: 0440
+            sources:
+              - configMap: {name: escapement}
+              - secret:
+                  name: escapement-keys
+                  items: [{key: jwt.key, path: keys/jwt.key}, {key: master.key, path: keys/master.key}]
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -13,7 +13,7 @@ use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
-use escapement_agent::service_manager::{notify_ready, notify_stopping};
+use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::{keep_files_private, take_all_descriptors};
@@ -360,7 +360,8 @@ async fn serve(
         server.stop().await;
         return Err(RunError::Failed(reason.clone()));
     }
-    notify_stopping(config.execution.stop_timeout);
+    let notify = if damaged.is_some() { notify_restarting } else { notify_stopping };
+    notify(config.execution.stop_timeout);
     tracing::info!("shutting down: draining running attempts, then transferring leadership");
     host.stop().await;
     node.stop(config.execution.stop_timeout).await;

@@ -73,7 +73,11 @@ impl BucketArchive {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client_options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
         let retry = RetryConfig { retry_timeout: REQUEST_TIMEOUT, ..RetryConfig::default() };
-        let mut store = AmazonS3Builder::new().with_client_options(client_options).with_retry(retry);
+        // Objects are deleted one at a time, and some stores lack the bulk request.
+        let mut store = AmazonS3Builder::new()
+            .with_client_options(client_options)
+            .with_retry(retry)
+            .with_disable_bulk_delete(true);
         for (name, value) in std::env::vars_os() {
             let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
             let key = name.starts_with("AWS_").then(|| name.to_ascii_lowercase().parse());
