@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::task::action::Action;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +22,8 @@ pub use crate::released::in_attempt::*;
 pub const TIMEOUT_GRACE: Duration = Duration::from_secs(15);
 /// Time an executor has to exit after cancellation.
 pub const CANCEL_GRACE: Duration = Duration::from_secs(30);
+/// Longer than any process runs, and short enough to add to.
+const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Dependencies of an attempt.
 pub struct AttemptDependencies {
@@ -68,13 +71,18 @@ pub fn start(dependencies: AttemptDependencies) -> AttemptHandle {
     let mut end = EndGuard(Some(ended));
     let handle = AttemptHandle { cancel: cancel.clone(), _hold: hold };
     let timeout = order.timeout;
-    let limit = Duration::from(order.timeout) + TIMEOUT_GRACE;
+    // Abandoning a container would not stop it, so its executor alone decides when it has ended.
+    let own_grace = match &order.action {
+        Action::Container(..) => NEVER,
+        action => action.kill_grace().map_or(Duration::ZERO, Duration::from),
+    };
+    let limit = Duration::from(order.timeout) + own_grace + TIMEOUT_GRACE;
     tokio::task::spawn_local(async move {
         // Dropping this, after the outcome is reported, kills anything still running.
         let mut run = executor.run(*order, output, cancel.clone());
         let ignored = async {
             cancel.cancelled().await;
-            sleep(CANCEL_GRACE).await;
+            sleep(own_grace + CANCEL_GRACE).await;
         };
         tokio::select! {
             biased;

@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use escapement_domain::task::action::{ContainerAction, ProcessLimits, Pull};
 use escapement_formats::json::shown;
@@ -32,6 +33,9 @@ pub use rules::{ContainerRules, check_image, check_mount_path};
 pub const ATTEMPT_FILES: &str = "/run/escapement";
 /// The longest `NAME=VALUE` that the engines read from a file of variables.
 const VARIABLE_BYTES_MAX: usize = 64 * 1024 - 2;
+/// The first and the longest delay between tries to remove a container.
+const REMOVAL_DELAY_MIN: Duration = Duration::from_millis(250);
+const REMOVAL_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// Checks that a variable fits on a line of the engines' `--env-file`, which has no escapes.
 ///
@@ -57,13 +61,29 @@ pub fn check_container_variable(name: &str, value: &str) -> Result<(), String> {
 pub(crate) struct ContainerHandle {
     engine: Engine,
     name: String,
+    /// Where the engine writes its id once it has created it.
+    id_file: PathBuf,
 }
 
 impl ContainerHandle {
-    /// Kills and removes the container. Blocks until the engine has done so.
-    pub(crate) fn remove(&self) -> Result<(), String> {
-        let name = &self.name;
-        self.engine.remove(name).map_err(|error| format!("cannot remove the container {name}: {error}"))
+    /// Kills and removes the container. If the engine has created it, this blocks until that succeeds, because it may still run.
+    /// `report` gets the first failure.
+    pub(crate) fn remove(&self, report: impl FnOnce(String)) {
+        let Err(error) = self.engine.remove(&self.name) else { return };
+        let problem = format!("cannot remove the container {}: {error}", self.name);
+        // Otherwise the engine may never have been reachable, and the attempt would hold its slot for ever.
+        if !self.id_file.metadata().is_ok_and(|found| found.len() > 0) {
+            return report(problem);
+        }
+        report(format!("{problem}; it may still run, so the attempt ends only once it is removed"));
+        let mut delay = REMOVAL_DELAY_MIN;
+        loop {
+            std::thread::park_timeout(delay);
+            if self.engine.remove(&self.name).is_ok() {
+                return;
+            }
+            delay = (delay * 2).min(REMOVAL_DELAY_MAX);
+        }
     }
 }
 
@@ -83,6 +103,7 @@ impl<'a> Container<'a> {
         rules: &ContainerRules,
         user: Option<RunAs>,
         attempt: &str,
+        directory: &Path,
     ) -> Result<Self, String> {
         rules.allow_image(&action.image)?;
         action.env.iter().try_for_each(|(name, value)| check_container_variable(name, value))?;
@@ -91,7 +112,16 @@ impl<'a> Container<'a> {
             mounts.push(mount_option(&rules.resolve_mount(&mount.source)?, &mount.target, mount.read_only)?);
         }
         let name = Owner::current()?.container_name(attempt);
-        Ok(Self { handle: ContainerHandle { engine: Engine::of(rules)?, name }, action, mounts, user })
+        Ok(Self {
+            handle: ContainerHandle {
+                engine: Engine::of(rules)?,
+                name,
+                id_file: directory.join("container-id"),
+            },
+            action,
+            mounts,
+            user,
+        })
     }
 
     /// Makes `launch` run this container. `own` holds the scheduler's variables.
@@ -106,6 +136,7 @@ impl<'a> Container<'a> {
             "run".to_owned(),
             "--rm".to_owned(),
             format!("--name={}", self.handle.name),
+            format!("--cidfile={}", self.handle.id_file.display()),
             format!("--label={}", scope_label()),
             format!("--pull={pull}"),
             // The grace period is over by the time that the container is removed.
@@ -164,8 +195,10 @@ fn share_attempt_files(directory: &Path) -> io::Result<Vec<String>> {
     std::fs::set_permissions(directory, Permissions::from_mode(0o700))?;
     let inside = Path::new(ATTEMPT_FILES);
     let option = |source: &Path, target: &Path, read_only| {
-        mount_option(&source.to_string_lossy(), &target.to_string_lossy(), read_only)
-            .map_err(io::Error::other)
+        let (source, mode) = (source.to_string_lossy(), if read_only { "ro," } else { "" });
+        check_mount_path(&source).map_err(io::Error::other)?;
+        // `Z` labels it for SELinux. Only this option has that in both engines.
+        io::Result::Ok(format!("--volume={source}:{}:{mode}Z", target.display()))
     };
     let mut options = Vec::new();
     for file in [Launch::result, Launch::failed_items] {

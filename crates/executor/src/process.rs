@@ -5,7 +5,7 @@
 //! everything at once.
 //!
 //! If a program exits by itself, its leftover processes get a short grace period. After a SIGTERM, a program
-//! has [`GRACE_AT_TIMEOUT`] on timeout and [`GRACE_ON_CANCEL`] on cancellation. Then its whole process tree
+//! has [`GRACE_AT_TIMEOUT`] on timeout and [`GRACE_ON_CANCEL`] on cancellation, unless it sets `kill_grace`. Then its whole process tree
 //! is killed.
 
 mod artifacts;
@@ -176,9 +176,7 @@ fn remove_or_warn(directory: &Path) {
 async fn remove_in_background(directory: PathBuf, container: Option<ContainerHandle>) {
     let (done, is_done) = oneshot::channel();
     let work = move || {
-        if let Some(Err(error)) = container.as_ref().map(ContainerHandle::remove) {
-            tracing::warn!("{error}; remove it manually");
-        }
+        container.iter().for_each(|container| container.remove(|problem| tracing::warn!("{problem}")));
         remove_or_warn(&directory);
         let _ = done.send(());
     };
@@ -326,6 +324,7 @@ struct Attempt {
     group: Option<Pid>,
     /// Whether the program has exited and only its leftover processes remain.
     has_exited: bool,
+    kill_grace: Option<Duration>,
     /// The start permit, held until the program has started.
     start_permit: Option<OwnedSemaphorePermit>,
 }
@@ -357,7 +356,9 @@ impl Attempt {
         if let Some(run_as) = identity.run_as {
             [directory, &run].into_iter().try_for_each(|directory| run_as.own(directory))?;
         }
-        let launch = program.launch(inner, left.saturating_add(GRACE_AT_TIMEOUT + GUARDIAN_MARGIN))?;
+        let kill_grace = program.order.action.kill_grace().map(Duration::from);
+        let launch = program
+            .launch(inner, left.saturating_add(kill_grace.unwrap_or(GRACE_AT_TIMEOUT) + GUARDIAN_MARGIN))?;
         let (from_guardian, mut to_guardian) = guardian.socket.into_split();
         let mut line = serde_json::to_vec(&launch)?;
         line.push(b'\n');
@@ -369,6 +370,7 @@ impl Attempt {
             from_guardian: BufReader::new(from_guardian).lines(),
             group: None,
             has_exited: false,
+            kill_grace,
             start_permit,
         })
     }
@@ -383,7 +385,9 @@ impl Attempt {
         writer: Option<Box<dyn ArtifactWriter>>,
     ) -> Finished {
         let AttemptOrder { timeout, result_bytes_max, .. } = *order;
-        let out_of_time = tokio::time::sleep(left.saturating_add(GRACE_FOR_ARTIFACTS));
+        let out_of_time = tokio::time::sleep(
+            left.saturating_add(self.kill_grace.unwrap_or_default() + GRACE_FOR_ARTIFACTS),
+        );
         let Some((stdout, stderr)) = self.output.take() else {
             return failed("the program's output is not piped").into();
         };
@@ -412,7 +416,7 @@ impl Attempt {
                     }
                     Some(GuardianMessage::Left(killed)) => transcript.system(leftovers_message(&killed)),
                     Some(GuardianMessage::ContainerLeft(error)) => {
-                        tracing::warn!("{error}; remove it manually");
+                        tracing::warn!("{error}");
                         transcript.system(error);
                     }
                     Some(GuardianMessage::Used(used)) => usage = Some(used),
@@ -487,11 +491,11 @@ impl Attempt {
             _ if self.has_exited => (Stopped::AfterExit, Duration::ZERO),
             Stopped::TimedOut(timeout) => {
                 transcript.system(format!("timed out after {timeout}: sending SIGTERM to the program"));
-                (why, GRACE_AT_TIMEOUT)
+                (why, self.kill_grace.unwrap_or(GRACE_AT_TIMEOUT))
             }
             _ => {
                 transcript.system("cancelled: sending SIGTERM to the program");
-                (why, GRACE_ON_CANCEL)
+                (why, self.kill_grace.unwrap_or(GRACE_ON_CANCEL))
             }
         };
         *stopped = Some(why);

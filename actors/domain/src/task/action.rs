@@ -121,6 +121,21 @@ pub struct ProcessAction {
     /// artifacts too.
     #[serde(with = "Since::<19>")]
     pub junit: Option<String>,
+    /// The time between SIGTERM and SIGKILL, if not the default.
+    #[serde(with = "Since::<23>")]
+    pub kill_grace: Option<Span>,
+}
+
+impl Action {
+    /// The time between SIGTERM and SIGKILL that a program or container asks for.
+    #[must_use]
+    pub fn kill_grace(&self) -> Option<Span> {
+        match self {
+            Self::Process(process) => process.kill_grace,
+            Self::Container(container, _) => container.kill_grace,
+            _ => None,
+        }
+    }
 }
 
 impl ProcessAction {
@@ -137,6 +152,7 @@ impl ProcessAction {
             directory: None,
             artifacts: Vec::new(),
             junit: None,
+            kill_grace: None,
         }
     }
 }
@@ -158,6 +174,9 @@ pub struct ContainerAction {
     pub limits: ProcessLimits,
     /// When the image is downloaded.
     pub pull: Pull,
+    /// The time between SIGTERM and SIGKILL, if not the default.
+    #[serde(with = "Since::<23>")]
+    pub kill_grace: Option<Span>,
 }
 
 /// A path of the host inside a container.

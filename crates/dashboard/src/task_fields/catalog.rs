@@ -169,6 +169,8 @@ const ACTION_OPTIONS: &[Field] = &[
     field("action.entrypoint", Lines, "Entry point", "One argument per line").of("container"),
     field("action.mounts", Yaml, "Mounts", "`- {source: /a, target: /b, read_only: true}`").of("container"),
     field("action.pull", Choice("missing always never"), "Pull policy", "").of("container"),
+    field("action.kill_grace", Text, "Time to clean up", "Between SIGTERM and SIGKILL, such as `1m`")
+        .of(PROGRAMS),
     field("action.limits.cpu_time", Text, "CPU time limit", "Such as `10m`").of(PROGRAMS),
     field("action.limits.memory", Number, "Memory limit", "In bytes").of(PROGRAMS),
     field("action.limits.open_files", Number, "Open files limit", "").of(PROGRAMS),

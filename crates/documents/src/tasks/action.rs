@@ -86,6 +86,9 @@ pub(crate) enum Action {
         /// The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
+        /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kill_grace: Option<String>,
     },
     /// Waits in a queue until an external worker leases it.
     Queue {
@@ -134,6 +137,9 @@ pub(crate) enum Action {
         /// When the image is downloaded. Default: `missing`.
         #[serde(default)]
         pull: ImagePull,
+        /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kill_grace: Option<String>,
     },
 }
 
@@ -194,6 +200,7 @@ impl From<domain::Action> for Action {
                 directory: process.directory,
                 artifacts: process.artifacts,
                 junit: process.junit,
+                kill_grace: process.kill_grace.map(|grace| grace.to_string()),
             },
             domain::Action::Queue { queue, payload } => Self::Queue { queue, payload: json(payload) },
             domain::Action::Builtin { operation, parameters } => Self::Builtin {
@@ -214,6 +221,7 @@ impl From<domain::Action> for Action {
                 mounts: container.mounts.into_iter().map(Into::into).collect(),
                 limits: container.limits.into(),
                 pull: container.pull.into(),
+                kill_grace: container.kill_grace.map(|grace| grace.to_string()),
             },
         }
     }

@@ -73,6 +73,7 @@ pub(super) fn read(
         ("never", domain::Pull::Never),
     ];
     let pull = fields.read("pull", errors, |field, errors| field.choice(&pulls, errors));
+    let kill_grace = fields.read("kill_grace", errors, super::program::kill_grace);
     Some(ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
@@ -81,6 +82,7 @@ pub(super) fn read(
         mounts: mounts.unwrap_or_default(),
         limits: limits.map(Into::into).unwrap_or_default(),
         pull: pull.unwrap_or_default(),
+        kill_grace,
     })
 }
 

@@ -8,14 +8,16 @@ use escapement_domain::command::Programs;
 use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX};
 use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
+use escapement_domain::timestamp::Span;
 use escapement_executor::{ArtifactPattern, EnvDeny, ProgramUser};
-use escapement_formats::json::{Field, Fields, ValidationErrors, shown};
+use escapement_formats::json::{Field, Fields, ValidationErrors, read, shown};
 
 use super::program_limits::Limits;
 use super::{Purpose, ValidationContext};
 
 /// Maximum length of a program's path, in bytes.
 pub(super) const PATH_BYTES_MAX: usize = 4_096;
+const KILL_GRACE_MAX: Span = Span::hours(1);
 /// Describes valid program paths, for error messages.
 pub const PROGRAMS_ALLOWED: &str = "expected an absolute path without `..`, such as /usr/bin/true";
 /// The shell that runs `shell` command lines.
@@ -88,6 +90,7 @@ pub(super) fn read(
         Some(patterns.iter().filter_map(|element| pattern(element, errors)).collect())
     });
     let junit = fields.read("junit", errors, pattern);
+    let kill_grace = fields.read("kill_grace", errors, kill_grace);
     let (program, args) = command?;
     Some(ProcessAction {
         program,
@@ -99,7 +102,12 @@ pub(super) fn read(
         directory,
         artifacts: artifacts.unwrap_or_default(),
         junit,
+        kill_grace,
     })
+}
+
+pub(super) fn kill_grace(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Span> {
+    read::span(Span::ZERO..=KILL_GRACE_MAX)(field, errors)
 }
 
 /// Reads a glob pattern of files below the working directory.

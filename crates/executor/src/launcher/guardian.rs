@@ -22,7 +22,6 @@ use super::events::{Events, GuardianEvent};
 use super::group::Group;
 use super::starter::{self, StartedProgram};
 use super::{EXIT_NOT_STARTED, GuardianMessage, Launch, send_message};
-use crate::container::ContainerHandle;
 use crate::removal::remove;
 use crate::{descriptors, umask};
 
@@ -49,8 +48,8 @@ pub(super) fn guard(mut node: &UnixStream) {
             .unwrap_or_else(|error| GuardianMessage::Missed(error.to_string())),
         Err(error) => GuardianMessage::Refused(error.to_string()),
     };
-    if let Some(Err(error)) = launch.container.as_ref().map(ContainerHandle::remove) {
-        let _ = send_message(node, &GuardianMessage::ContainerLeft(error));
+    if let Some(container) = &launch.container {
+        container.remove(|problem| drop(send_message(node, &GuardianMessage::ContainerLeft(problem))));
     }
     // Sending fails only if the node is gone, and the node reports anything that cannot be removed.
     if let Some((wanted, directory)) = collection.filter(|_| last.is_exit()) {

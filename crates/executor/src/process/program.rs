@@ -46,7 +46,7 @@ impl<'a> Program<'a> {
             }
             Action::Container(action, _) => {
                 let user = rules.identities.of(&order.tenant, None)?.run_as;
-                let container = Container::allowed(action, &rules.containers, user, attempt)?;
+                let container = Container::allowed(action, &rules.containers, user, attempt, directory)?;
                 (Work::Container(container), rules.identities.node())
             }
             _ => return Err("this executor runs programs and containers only".into()),

@@ -542,3 +542,14 @@ async fn run_to_end(action: ProcessAction, timeout: Span) -> (AttemptEnd, Arc<Ca
         .await;
     (finished.end, output)
 }
+
+#[tokio::test]
+async fn kill_grace_lets_a_clean_up_finish() {
+    let script = "trap 'sleep 3; echo cleaned; exit' TERM; sleep 100 & wait";
+    let action = ProcessAction { kill_grace: Some(Span::minutes(1)), ..shell(script) };
+    let (end, output) = run_to_end(action, Span::seconds(1)).await;
+    assert_eq!(
+        (end, output.of(OutputStream::Stdout)),
+        (AttemptEnd::overran(Span::seconds(1)), vec!["cleaned".to_owned()])
+    );
+}

@@ -82,8 +82,9 @@ CompletionReport = TypedDict("CompletionReport", {"error": NotRequired[str | Non
     "failed_items": NotRequired[list[Any] | None], "failure": NotRequired["ReportedFailure | None"], "lease_token": str,
     "outcome": "CompletionOutcome", "result": NotRequired[Any], "retry_after": NotRequired[str | None]})
 ContainerAction = TypedDict("ContainerAction", {"command": NotRequired[list[str]], "entrypoint": NotRequired[list[str]],
-    "env": NotRequired[dict[str, str]], "image": str, "limits": NotRequired["Limits"],
-    "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
+    "env": NotRequired[dict[str, str]], "image": str, "kill_grace": NotRequired[str | None],
+    "limits": NotRequired["Limits"], "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"],
+    "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "queue_depth": int, "running": int, "workers": int})
@@ -287,8 +288,8 @@ Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": st
     "type": str})
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
     "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "junit": NotRequired[str | None],
-    "limits": NotRequired["Limits"], "program": str, "stdin": NotRequired[str | None], "type": Literal['process'],
-    "user": NotRequired[str | None]})
+    "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"], "program": str,
+    "stdin": NotRequired[str | None], "type": Literal['process'], "user": NotRequired[str | None]})
 ProgramChannel = TypedDict("ProgramChannel", {"args": NotRequired[list[str]], "program": str,
     "type": Literal['program']})
 Progress = TypedDict("Progress", {"message": str, "percent": int})

@@ -3988,6 +3988,8 @@ export interface components {
              * @example docker.io/library/alpine:3.20
              */
             image: string;
+            /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
+            kill_grace?: string | null;
             /** @description Its resource limits. */
             limits?: components["schemas"]["Limits"];
             /** @description Paths of the host that it sees, at most 64, each with `source`, `target` and optionally `read_only`. */
@@ -6768,6 +6770,8 @@ export interface components {
             };
             /** @description The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory. */
             junit?: string | null;
+            /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
+            kill_grace?: string | null;
             /** @description Its resource limits. */
             limits?: components["schemas"]["Limits"];
             /**

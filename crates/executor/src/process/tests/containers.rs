@@ -12,14 +12,15 @@ const IMAGE: &str = "localhost/test:1";
 /// container runs the last argument as a script.
 const MOCK_ENGINE: &str = r#"#!/bin/sh
 here=$(dirname "$(realpath "$0")")
-for last; do case $last in --name=*) name=${last#--name=} ;; esac; done
+for last; do case $last in --name=*) name=${last#--name=} ;; --cidfile=*) id_file=${last#*=} ;; esac; done
+[ -e "$here/down" ] && exit 125
 case $1 in
 run)
     echo "$@" > "$here/arguments"; env > "$here/environment"; cat > "$here/variables"
     setsid sh -c "$last" &
     container=$!
     trap 'kill -TERM $container' TERM
-    echo $container > "$here/containers/$name"
+    echo $container > "$id_file"; echo $container > "$here/containers/$name"
     wait $container || wait $container ;;
 rm) kill -KILL "-$(cat "$here/containers/$last")"; rm "$here/containers/$last" ;;
 ps) ls "$here/containers" ;;
@@ -176,6 +177,35 @@ async fn a_timeout_removes_a_container_that_ignores_sigterm() {
     let (running, _) = start(host.path(), action, timeout, CancellationToken::new());
     let pid = started_container(host.path()).await;
     assert_eq!(running.await.unwrap().end, AttemptEnd::overran(timeout));
+    until_removed(host.path(), &pid).await;
+}
+
+#[tokio::test]
+async fn an_attempt_whose_engine_is_unreachable_ends_only_once_its_container_is_removed() {
+    let (host, cancel) = (mock_host(), CancellationToken::new());
+    let down = host.path().join("down");
+    std::fs::write(&down, "").unwrap();
+    assert!(
+        matches!(finish(host.path(), container("true")).await.0, AttemptEnd::Failed(_)),
+        "none was created"
+    );
+    std::fs::remove_file(&down).unwrap();
+    let action =
+        ContainerAction { kill_grace: Some(Span::ZERO), ..container("trap '' TERM; exec sleep 100") };
+    let (running, output) = start(host.path(), action, Span::minutes(1), cancel.clone());
+    let pid = started_container(host.path()).await;
+    std::fs::write(&down, "").unwrap();
+    cancel.cancel();
+    until("the removal fails", || {
+        output.of(OutputStream::System).iter().any(|line| line.contains("may still run"))
+    })
+    .await;
+    // Beyond the time after which the guardian is killed.
+    tokio::time::sleep(GUARDIAN_MARGIN + Duration::from_millis(500)).await;
+    assert!(!running.is_finished());
+    std::fs::remove_file(&down).unwrap();
+    assert_eq!(running.await.unwrap().end, AttemptEnd::Cancelled);
+    assert!(containers(host.path()).is_empty());
     until_removed(host.path(), &pid).await;
 }
 
