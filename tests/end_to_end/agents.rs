@@ -3,7 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
+use escapement_domain::agent::AgentReport;
+use escapement_domain::agent::protocol::{
+    AttemptReport, Chunk, MESSAGE_BYTES_MAX, Stream, SyncRequest, SyncResponse,
+};
+use escapement_domain::codec;
+use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::agent_credentials::AgentKey;
 use serde_json::{Value, json};
 
@@ -14,7 +21,7 @@ use crate::harness::definitions::{
     await_status, cancel, execution, executions, manual, once_in, run, script, with,
 };
 use crate::harness::program::{is_process_alive, run_cli};
-use crate::harness::wait::{eventually, instant_in, until};
+use crate::harness::wait::{eventually, instant_in, millis, now_ms, until};
 
 const PASSWORD: &str = "made-up-password-43";
 
@@ -164,6 +171,104 @@ fn a_revoked_agent_exits_and_cannot_return_with_its_key() {
     agents[0].restart_as(&cluster, |command| command);
     assert_ne!(agents[0].process.await_exit(Duration::from_secs(40)), Some(0));
     assert_eq!(listed_agent(&api, "web-1"), None);
+}
+
+#[test]
+fn a_node_that_starts_without_its_data_revokes_no_agent() {
+    let (mut cluster, api, mut agents) = fleet(1);
+    let job = CountingJob::new();
+    let task =
+        with(script("backup", &manual(), &job.script("0.1", 1)), json!({ "hosts": { "names": ["web-1"] } }));
+    let id = run(&api, &api.create_id(&task));
+    job.await_progress();
+    let (data, aside) = (cluster.data(1), cluster.scratch_dir().join("unmounted"));
+    cluster.kill(1);
+    fs::rename(&data, &aside).expect("moved");
+    cluster.restart(1);
+    cluster.await_ready();
+    // The agent reports only the first of a series of failures.
+    agents[0].process.kill();
+    agents[0].restart_as(&cluster, |command| command);
+    until("the agent is refused", || agents[0].process.printed().contains("has never had this agent"));
+    cluster.kill(1);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&aside, &data)).expect("moved");
+    cluster.restart(1);
+    cluster.await_ready();
+    job.release();
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
+fn a_flipped_bit_in_the_journal_neither_repeats_an_attempt_nor_goes_unnoticed() {
+    let (cluster, api, mut agents) = fleet(1);
+    let job = CountingJob::new();
+    let task =
+        with(script("backup", &manual(), &job.script("0.1", 1)), json!({ "hosts": { "names": ["web-1"] } }));
+    let id = run(&api, &api.create_id(&task));
+    job.await_progress();
+    agents[0].process.kill();
+    let attempt =
+        fs::read_dir(agents[0].data().join("attempts")).expect("readable").flatten().next().expect("one");
+    let mut entry = fs::read(attempt.path().join("entry")).expect("readable");
+    let digit = entry.iter().position(u8::is_ascii_digit).expect("of the boot id");
+    entry[digit] ^= 1;
+    fs::write(attempt.path().join("entry"), entry).expect("written");
+    agents[0].restart_as(&cluster, |command| command);
+    let before = job.printed().len();
+    until("the agent has reattached", || {
+        output_lines(&api, &id).is_some_and(|lines| lines.len() > before + 5)
+    });
+    job.release();
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+    assert!(
+        api.get(&format!("/api/executions/{id}/logs?limit=1000"))
+            .to_string()
+            .contains("journal of this attempt was damaged")
+    );
+}
+
+#[test]
+fn output_gets_no_time_that_the_cluster_knows_to_be_wrong() {
+    let (_cluster, api, _) = fleet(0);
+    let key = AgentKey { tenant: "acme".into(), name: "web-1".into(), secret: "k".repeat(43) };
+    let join = json!({ "token": join_token(&api), "name": "web-1", "key_digest": key.digest().to_string() });
+    api.anonymous().post("/api/agent/join", &join).expect(200);
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
+    let sync = |attempts| -> SyncResponse {
+        let offers =
+            WorkerCapabilities { http: false, builtin: false, programs: Programs::Any, images: Vec::new() };
+        let report = AgentReport { slots: 1, offers, facts: Default::default() };
+        let request =
+            SyncRequest { report, attempts, wait: Span::ZERO, loans: Vec::new(), sent_at: Timestamp(0) };
+        let post = client.post(format!("http://{}/api/agent/sync", api.address)).bearer_auth(key.expose());
+        let post = post.header("Content-Type", "application/octet-stream").body(codec::encode(&request));
+        let body = runtime.block_on(async { post.send().await?.bytes().await }).expect("a response");
+        codec::decode::<_, MESSAGE_BYTES_MAX>("a response", &body).expect("valid")
+    };
+    sync(Vec::new());
+    let began = now_ms();
+    let task = with(script("job", &manual(), "true"), json!({ "hosts": { "names": ["web-1"] } }));
+    let execution = run(&api, &api.create_id(&task));
+    let id = eventually("it is granted", || Some(sync(Vec::new()).attempts.pop()?.id));
+    let output = [-30, 365].map(|days| Chunk {
+        at: Timestamp(began + days * 86_400_000),
+        stream: Stream::Stdout,
+        text: "line".into(),
+    });
+    sync(vec![AttemptReport {
+        id,
+        is_stopping: false,
+        from: Default::default(),
+        output: output.into(),
+        artifacts: Vec::new(),
+        end: None,
+    }]);
+    let lines = eventually("the output is stored", || {
+        Some(items(&api.get(&format!("/api/executions/{execution}/logs")))).filter(|lines| lines.len() == 2)
+    });
+    assert!(lines.iter().all(|line| (began..=now_ms()).contains(&millis(&line["at"]))), "{lines:?}");
 }
 
 #[test]

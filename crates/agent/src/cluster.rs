@@ -51,6 +51,8 @@ struct Problem {
     title: String,
     #[serde(default)]
     detail: String,
+    #[serde(default)]
+    code: String,
 }
 
 impl Nodes {
@@ -108,9 +110,13 @@ impl Nodes {
                 let body = body_of(response, PROBLEM_BYTES_MAX).await.unwrap_or_default();
                 // A proxy's error is no problem document, and says nothing about the agent's key.
                 match serde_json::from_slice(&body) {
-                    Ok(Problem { title, detail }) => {
+                    Ok(Problem { title, detail, code }) => {
                         let reason = if detail.is_empty() { title } else { format!("{title}: {detail}") };
-                        if status.is_client_error() && !matches!(status.as_u16(), 408 | 429) {
+                        // Only a cluster that had the agent can revoke it.
+                        if status.is_client_error()
+                            && !matches!(status.as_u16(), 408 | 429)
+                            && code != "unknown_agent"
+                        {
                             return Err(RequestError::Refused { status, reason });
                         }
                         reason

@@ -1,7 +1,7 @@
 //! The files of a host's attempts, which the agent shares with their supervisors.
 //!
 //! Each attempt has a private directory in `attempts`, and one in `work` that its program's user can enter. Agents
-//! of later releases read these files, so fields can only be added.
+//! of later releases read these files, so fields can only be added. Earlier releases read `end` and `deadline`, so each has a copy with a checksum.
 //!
 //! Invariant: a supervisor gets its order only after its entry is durable, so a directory without an entry belongs
 //! to an attempt that never started or was forgotten. Does not contain: orders, which have secrets.
@@ -47,6 +47,51 @@ pub(crate) struct AttemptFiles {
 #[derive(Debug, Serialize, Deserialize)]
 struct Entry {
     supervisor: Option<ProcessIdentity>,
+    /// Of `supervisor`. Earlier releases wrote none.
+    checksum: Option<u32>,
+}
+
+impl Entry {
+    fn new(supervisor: Option<ProcessIdentity>) -> Self {
+        let checksum = serde_json::to_vec(&supervisor).ok().map(|bytes| crc32c::crc32c(&bytes));
+        Self { supervisor, checksum }
+    }
+
+    fn parse(bytes: &[u8]) -> Supervision {
+        match serde_json::from_slice::<Self>(bytes) {
+            Ok(Self { supervisor, checksum })
+                if checksum.is_none() || Self::new(supervisor.clone()).checksum == checksum =>
+            {
+                supervisor.map_or(Supervision::None, Supervision::By)
+            }
+            _ => Supervision::Unknown,
+        }
+    }
+}
+
+/// What the journal says about an attempt's supervisor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Supervision {
+    /// None was started.
+    None,
+    By(ProcessIdentity),
+    /// The entry is damaged, so only the socket shows whether one runs.
+    Unknown,
+}
+
+/// A checksum, and then the bytes.
+pub(crate) fn with_checksum(bytes: &[u8]) -> Vec<u8> {
+    [&crc32c::crc32c(bytes).to_le_bytes()[..], bytes].concat()
+}
+
+/// Reads a file of [`with_checksum`]. Damage is [`io::ErrorKind::InvalidData`].
+pub(crate) fn read_checked(path: &Path) -> io::Result<Vec<u8>> {
+    match fs::read(path)?.split_first_chunk() {
+        Some((checksum, bytes)) if u32::from_le_bytes(*checksum) == crc32c::crc32c(bytes) => {
+            Ok(bytes.to_vec())
+        }
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display()))),
+    }
 }
 
 /// Creates a directory unless it exists, and sets its mode whatever the umask is.
@@ -75,7 +120,7 @@ impl Journal {
     }
 
     /// Lists the attempts with their supervisors, and removes directories without an entry.
-    pub(crate) fn recover(&self) -> io::Result<Vec<(AttemptId, Option<ProcessIdentity>)>> {
+    pub(crate) fn recover(&self) -> io::Result<Vec<(AttemptId, Supervision)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.attempts)? {
             let name = entry?.file_name();
@@ -87,12 +132,7 @@ impl Journal {
             };
             let files = self.files(id);
             match fs::read(files.entry()) {
-                Ok(bytes) => {
-                    let entry = serde_json::from_slice::<Entry>(&bytes).inspect_err(|error| {
-                        tracing::error!(?name, %error, "the journal entry of an attempt is damaged");
-                    });
-                    found.push((id, entry.ok().and_then(|entry| entry.supervisor)));
-                }
+                Ok(bytes) => found.push((id, Entry::parse(&bytes))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => files.remove(),
                 Err(error) => return Err(error),
             }
@@ -132,7 +172,7 @@ impl AttemptFiles {
 
     /// Records durably that the attempt starts.
     pub(crate) fn commit(&self, supervisor: Option<ProcessIdentity>) -> io::Result<()> {
-        write_secret(&self.entry(), &serde_json::to_vec(&Entry { supervisor })?)?;
+        write_secret(&self.entry(), &serde_json::to_vec(&Entry::new(supervisor))?)?;
         self.directory.parent().map_or(Ok(()), |attempts| File::open(attempts)?.sync_all())
     }
 
@@ -149,26 +189,44 @@ impl AttemptFiles {
 
     /// Sets the deadline on `CLOCK_BOOTTIME`. It is not synced, because it means nothing after a reboot.
     pub(crate) fn write_deadline(&self, deadline: Duration) -> io::Result<()> {
-        let temporary = self.directory.join("deadline.new");
-        fs::write(&temporary, deadline.as_millis().to_string())?;
-        fs::rename(temporary, self.directory.join("deadline"))
+        let (temporary, text) =
+            (self.directory.join("deadline.new"), deadline.as_millis().to_string().into_bytes());
+        for (name, bytes) in [("deadline.checked", with_checksum(&text)), ("deadline", text)] {
+            fs::write(&temporary, bytes)?;
+            fs::rename(&temporary, self.directory.join(name))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        fs::read_to_string(self.directory.join("deadline")).ok()?.parse().ok().map(Duration::from_millis)
+        let (text, _) = self.read_either("deadline").ok()?;
+        String::from_utf8(text).ok()?.parse().ok().map(Duration::from_millis)
     }
 
     pub(crate) fn write_end(&self, end: &AgentEnd) -> io::Result<()> {
-        write_secret(&self.directory.join("end"), &codec::encode(end))
+        let bytes = codec::encode(end);
+        // The other copy is synced, and is used if a power failure tears this one.
+        fs::write(self.directory.join("end.checked"), with_checksum(&bytes))?;
+        write_secret(&self.directory.join("end"), &bytes)
     }
 
-    pub(crate) fn end(&self) -> io::Result<Option<AgentEnd>> {
-        match fs::read(self.directory.join("end")) {
-            Ok(bytes) => codec::decode::<_, MESSAGE_BYTES_MAX>("the end of an attempt", &bytes)
-                .map(Some)
+    /// The end, and whether one of its copies is damaged.
+    pub(crate) fn end(&self) -> io::Result<Option<(AgentEnd, bool)>> {
+        match self.read_either("end") {
+            Ok((bytes, is_damaged)) => codec::decode::<_, MESSAGE_BYTES_MAX>("the end of an attempt", &bytes)
+                .map(|end| Some((end, is_damaged)))
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Reads the copy with a checksum, or else the plain one. Also returns whether one of them is damaged.
+    fn read_either(&self, name: &str) -> io::Result<(Vec<u8>, bool)> {
+        let plain = fs::read(self.directory.join(name));
+        match read_checked(&self.directory.join(format!("{name}.checked"))) {
+            Ok(checked) => Ok((checked.clone(), plain.is_ok_and(|plain| plain != checked))),
+            Err(error) => Ok((plain?, error.kind() != io::ErrorKind::NotFound)),
         }
     }
 
@@ -208,7 +266,7 @@ pub(crate) mod tests {
         started.create().unwrap();
         started.commit(Some(supervisor.clone())).unwrap();
         abandoned.create().unwrap();
-        assert_eq!(journal.recover().unwrap(), [(attempt(1), Some(supervisor))]);
+        assert_eq!(journal.recover().unwrap(), [(attempt(1), Supervision::By(supervisor))]);
         assert!(!abandoned.directory.exists());
         assert_eq!(fs::metadata(&started.directory).unwrap().permissions().mode() & 0o777, PRIVATE);
         started.remove();
@@ -216,13 +274,31 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_damaged_entry_still_prevents_a_second_start() {
+    fn no_flipped_bit_changes_what_is_read() {
         let root = tempfile::tempdir().unwrap();
         let journal = Journal::open(root.path()).unwrap();
-        let files = journal.files(attempt(1));
+        let (files, supervisor) =
+            (journal.files(attempt(1)), ProcessIdentity { boot_id: "boot".into(), pid: 7, start_time: 9 });
         files.create().unwrap();
-        fs::write(files.entry(), "{").unwrap();
-        assert_eq!(journal.recover().unwrap(), [(attempt(1), None)]);
+        files.commit(Some(supervisor.clone())).unwrap();
+        files.write_deadline(Duration::from_secs(5)).unwrap();
+        files.write_end(&AgentEnd::Lost).unwrap();
+        for file in fs::read_dir(&files.directory).unwrap().map(|entry| entry.unwrap().path()) {
+            let intact = fs::read(&file).unwrap();
+            for bit in 0..8 * intact.len() {
+                let mut damaged = intact.clone();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                fs::write(&file, damaged).unwrap();
+                let (_, found) = journal.recover().unwrap().remove(0);
+                assert!(
+                    found == Supervision::Unknown || found == Supervision::By(supervisor.clone()),
+                    "{bit}: {found:?}"
+                );
+                assert_eq!(files.deadline(), Some(Duration::from_secs(5)));
+                assert_eq!(files.end().unwrap(), Some((AgentEnd::Lost, file.file_stem().unwrap() == "end")));
+            }
+            fs::write(&file, intact).unwrap();
+        }
     }
 
     #[test]
@@ -234,7 +310,7 @@ pub(crate) mod tests {
         files.write_deadline(Duration::from_secs(5)).unwrap();
         files.write_end(&AgentEnd::Lost).unwrap();
         assert_eq!(files.deadline(), Some(Duration::from_secs(5)));
-        assert_eq!(files.end().unwrap(), Some(AgentEnd::Lost));
+        assert_eq!(files.end().unwrap(), Some((AgentEnd::Lost, false)));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_node::clock::SystemClock;
 use escapement_security::write_secret;
 
-use super::journal::{PRIVATE, create_directory};
+use super::journal::{PRIVATE, create_directory, read_checked, with_checksum};
 
 /// The file with the time at which the ledger was created.
 const CREATED_FILE: &str = "created";
@@ -50,26 +50,16 @@ impl DiskLedger {
     fn path(&self, task: TaskId) -> PathBuf {
         self.directory.join(task.to_string())
     }
-
-    fn read(&self, task: TaskId) -> io::Result<Vec<u8>> {
-        let path = self.path(task);
-        match fs::read(&path)?.split_first_chunk() {
-            Some((checksum, entry)) if u32::from_le_bytes(*checksum) == crc32c::crc32c(entry) => {
-                Ok(entry.to_vec())
-            }
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display()))),
-        }
-    }
 }
 
 impl Ledger for DiskLedger {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
         let tasks = self.tasks().inspect_err(|error| tracing::error!(%error, "cannot list the loans"));
-        tasks.into_iter().flatten().map(|task| (task, self.read(task))).collect()
+        tasks.into_iter().flatten().map(|task| (task, read_checked(&self.path(task)))).collect()
     }
 
     fn store(&self, task: TaskId, entry: &[u8]) -> io::Result<()> {
-        write_secret(&self.path(task), &[&crc32c::crc32c(entry).to_le_bytes()[..], entry].concat())
+        write_secret(&self.path(task), &with_checksum(entry))
     }
 
     fn remove(&self, task: TaskId) -> io::Result<()> {

@@ -151,6 +151,23 @@ impl SpoolReader {
         Ok(())
     }
 
+    /// Call it after the supervisor has exited. Replaces a damaged rest of the output, and adds notes of other damage.
+    pub(crate) fn note_damage(&mut self, at: Timestamp, mut notes: Vec<&str>) -> io::Result<()> {
+        self.refresh()?;
+        if self.path.metadata().is_ok_and(|found| found.len() > self.end.offset) {
+            notes.insert(0, "the rest of the output was damaged on the host, and is lost");
+        }
+        if notes.is_empty() {
+            return Ok(());
+        }
+        let file = File::options().write(true).create(true).truncate(false).open(&self.path)?;
+        file.set_len(self.end.offset)?;
+        let mut tail = Tail { file, offset: self.end.offset, dropped: None };
+        notes
+            .into_iter()
+            .try_for_each(|text| tail.append(&Chunk { at, stream: Stream::System, text: text.into() }))
+    }
+
     /// Reads chunks until they fill `room`, which is reduced by their size.
     pub(crate) fn read(&mut self, from: u64, room: &mut usize) -> io::Result<Vec<Chunk>> {
         let mut chunks = Vec::new();

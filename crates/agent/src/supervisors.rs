@@ -28,7 +28,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::inputs::{InputSource, stage};
-use super::journal::{AttemptFiles, Journal};
+use super::journal::{AttemptFiles, Journal, Supervision};
 use super::process_identity::ProcessIdentity;
 use super::settings::HostSettings;
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
@@ -91,7 +91,7 @@ impl DiskSupervisors {
         Ok(this)
     }
 
-    fn follow(&self, id: AttemptId, supervisor: Option<ProcessIdentity>, child: Option<Child>) {
+    fn follow(&self, id: AttemptId, supervision: Supervision, child: Option<Child>) {
         let (messages, mut outbox) = mpsc::unbounded_channel();
         let files = self.0.journal.files(id);
         let followed = Followed { output: SpoolReader::new(files.output()), end: None, messages };
@@ -99,7 +99,7 @@ impl DiskSupervisors {
         let inner = self.0.clone();
         tokio::spawn(async move {
             let mut delay = EXIT_POLL_MIN;
-            while supervisor.as_ref().is_some_and(|process| process.is_running(&inner.boot_id)) {
+            while inner.is_supervised(&supervision, &files) {
                 // The connection closes just before the supervisor exits.
                 if let Err(error) = inner.exchange(id, &files, &mut outbox).await {
                     tracing::debug!(execution = %id.0, %error, "the connection to a supervisor ended");
@@ -112,12 +112,15 @@ impl DiskSupervisors {
                 tracing::error!(execution = %id.0, %error, "cannot read the end of an attempt");
                 None
             });
-            let end = end.unwrap_or_else(|| {
+            let is_damaged = supervision == Supervision::Unknown
+                || end.as_ref().is_some_and(|(_, is_damaged)| *is_damaged);
+            inner.note_damage(id, is_damaged);
+            let end = end.map(|(end, _)| end).unwrap_or_else(|| {
                 let errors = std::fs::read_to_string(files.errors()).unwrap_or_default();
                 tracing::warn!(execution = %id.0, ?status, errors, "attempt lost: the host rebooted, or its supervisor died");
                 AgentEnd::Lost
             });
-            if let (AgentEnd::Lost, Some(supervisor)) = (&end, &supervisor) {
+            if let (AgentEnd::Lost, Supervision::By(supervisor)) = (&end, &supervision) {
                 inner.await_survivors(id, supervisor).await;
                 // A container outlives a supervisor that was killed together with its guardian.
                 let containers = inner.settings.borrow().programs.containers.clone();
@@ -140,12 +143,38 @@ impl DiskSupervisors {
         let failure = AttemptFailure::new(format!("cannot start the attempt's supervisor: {error}"));
         files.write_end(&refused(id, &SpoolWriter::create(&files.output())?, failure))?;
         files.commit(None)?;
-        self.follow(id, None, None);
+        self.follow(id, Supervision::None, None);
         Ok(())
     }
 }
 
 impl Inner {
+    fn is_supervised(&self, supervision: &Supervision, files: &AttemptFiles) -> bool {
+        match supervision {
+            Supervision::None => false,
+            Supervision::By(process) => process.is_running(&self.boot_id),
+            // A supervisor listens until it exits.
+            Supervision::Unknown => !files.connect().is_err_and(|error| {
+                matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
+            }),
+        }
+    }
+
+    /// Makes damage to the files of an attempt that has ended visible in its output.
+    fn note_damage(&self, id: AttemptId, is_journal_damaged: bool) {
+        let note = "the host's journal of this attempt was damaged; check its disk";
+        if is_journal_damaged {
+            tracing::error!(execution = %id.0, "{note}");
+        }
+        if let Some(followed) = self.attempts.lock().get_mut(&id)
+            && let Err(error) = followed
+                .output
+                .note_damage(SystemClock.now(), Vec::from_iter(is_journal_damaged.then_some(note)))
+        {
+            tracing::error!(execution = %id.0, %error, "cannot note damage in the output of an attempt");
+        }
+    }
+
     /// Passes messages to and from a supervisor until the connection ends.
     async fn exchange(
         &self,
@@ -273,7 +302,7 @@ impl Supervisors for DiskSupervisors {
             tracing::error!(execution = %id.0, %error, "cannot pass an order to its supervisor");
         }
         tracing::info!(execution = %id.0, token = id.1, supervisor = supervisor.pid, "attempt started");
-        self.follow(id, Some(supervisor), Some(child));
+        self.follow(id, Supervision::By(supervisor), Some(child));
         Ok(())
     }
 

@@ -196,6 +196,12 @@ impl Problem {
         Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", "Unauthenticated", detail)
     }
 
+    /// The problem for the key of an agent that this cluster has never had.
+    pub(crate) fn foreign_agent() -> Self {
+        let detail = "this cluster has never had this agent: it may be another cluster, or have started without its data";
+        Self::new(StatusCode::UNAUTHORIZED, "unknown_agent", "Unknown agent", detail)
+    }
+
     /// The problem for a bare error status.
     pub fn of_status(status: StatusCode, headers: &HeaderMap) -> Self {
         let allow = headers.get(ALLOW).cloned().map(Box::new);

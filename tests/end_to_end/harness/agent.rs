@@ -56,6 +56,10 @@ impl Agent {
         self.process = launch(cluster, customize(command), self.directory.path());
     }
 
+    pub(crate) fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
     /// The files that the agent wrote, including its log, that contain a text.
     pub(crate) fn files_containing(&self, wanted: &str) -> Vec<PathBuf> {
         let (mut pending, mut found) = (vec![self.directory.path().to_owned()], Vec::new());

@@ -64,7 +64,12 @@ pub(crate) async fn authenticate(request: &HttpRequest, shared: &Shared) -> Resu
             request.extensions_mut().insert(agent);
             Ok(())
         }
-        Err(error) if is_unknown_agent(&error) => Err(refused(UNKNOWN_KEY)),
+        Err(error) if is_unknown_agent(&error) && shared.service.agent_service().has_revoked(&key) => {
+            Err(refused(UNKNOWN_KEY))
+        }
+        Err(error) if is_unknown_agent(&error) => {
+            Err(shared.admission.refuse_with(request, Problem::foreign_agent()))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -23,9 +23,12 @@ use crate::agent::{
 use crate::codec::Since;
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::record::Record;
+use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
 use crate::timestamp::Timestamp;
+
+/// The revoked keys that are remembered for one name.
+const REVOKED_KEYS_MAX: usize = 8;
 
 /// The agents and join tokens of all tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,9 +38,9 @@ pub struct Agents {
     loans: BTreeMap<(AgentId, TaskId), Arc<Loan>>,
     /// The tasks with `offline`, by the host that they name.
     offline_tasks: BTreeSet<(AgentId, TaskId)>,
-    /// The names of revoked agents, until another joins under them.
+    /// The names of revoked agents, each with the digests of its latest keys.
     #[serde(with = "Since::<23>")]
-    former: BTreeSet<AgentId>,
+    former: BTreeMap<AgentId, Vec<Hash>>,
 }
 
 impl Agents {
@@ -71,7 +74,7 @@ impl Agents {
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.all.retain(|(owner, _), _| *owner != tenant);
         self.tokens.retain(|(owner, _), _| *owner != tenant);
-        self.former.retain(|(owner, _)| *owner != tenant);
+        self.former.retain(|(owner, _), _| *owner != tenant);
     }
 
     fn get_mut(&mut self, id: &AgentId) -> Option<&mut Agent> {
@@ -127,7 +130,6 @@ impl Replica {
                     is_revoked: false,
                     held: BTreeMap::new(),
                 };
-                self.agents.former.remove(&id(name));
                 self.agents.all.insert(id(name), Arc::new(agent));
                 self.update_host(&id(name));
             }
@@ -140,10 +142,7 @@ impl Replica {
             AgentEvent::Drained { name, drained } => {
                 self.change_agent(&id(name), |agent| agent.is_drained = *drained);
             }
-            AgentEvent::Revoked { name } => self.change_agent(&id(name), |agent| {
-                agent.is_revoked = true;
-                agent.key = None;
-            }),
+            AgentEvent::Revoked { name } => self.revoke_agent(&id(name)),
             AgentEvent::Connection { name, is_online } => self.set_online(&id(name), *is_online, at),
             AgentEvent::OutputStored { execution, name, node, .. } => {
                 self.change_held(&id(name), *execution, |held| held.stored_on = Some(*node));
@@ -175,11 +174,35 @@ impl Replica {
         }
     }
 
+    fn revoke_agent(&mut self, id: &AgentId) {
+        if let Some(key) =
+            self.agents.get(id).and_then(|agent| agent.key).filter(|_| self.format >= TOKEN_NAMES_SINCE)
+        {
+            let keys = self.agents.former.entry(id.clone()).or_default();
+            keys.insert(0, key);
+            keys.truncate(REVOKED_KEYS_MAX);
+        }
+        self.change_agent(id, |agent| {
+            agent.is_revoked = true;
+            agent.key = None;
+        });
+    }
+
+    /// Whether this cluster had an agent with this key, and has revoked it. A cluster that merely does not know the key may have
+    /// started without its data, and must not make agents kill their jobs.
+    #[must_use]
+    pub fn has_revoked(&self, id: &AgentId, key: Hash) -> bool {
+        // Earlier formats and deleted tenants keep no record of their keys.
+        self.format < TOKEN_NAMES_SINCE
+            || self.deletions.contains_key(&id.0)
+            || self.agents.get(id).is_some_and(|agent| agent.is_revoked)
+            || self.agents.former.get(id).is_some_and(|keys| keys.contains(&key))
+    }
+
     /// Passes an agent's condition on to the queue, and forgets a revoked agent that holds nothing.
     pub(super) fn update_host(&mut self, id: &AgentId) {
         if self.agents.get(id).is_some_and(|agent| agent.is_revoked && agent.held.is_empty()) {
             self.agents.all.remove(id);
-            self.agents.former.extend((self.format >= TOKEN_NAMES_SINCE).then(|| id.clone()));
         }
         let is_drained_node = self.drained.iter().any(|node| node_host(*node) == id.1);
         let available = self
@@ -215,7 +238,7 @@ impl Replica {
     /// Copies agents, join tokens and loans. The tasks must be there already.
     pub(super) fn transfer_agents(&mut self, source: &Self, transfer: Transfer) {
         self.agents.tokens.extend(transfer.entries(&source.agents.tokens));
-        self.agents.former.extend(transfer.members(&source.agents.former));
+        self.agents.former.extend(transfer.entries(&source.agents.former));
         for (id, agent) in transfer.entries(&source.agents.all) {
             self.agents.all.insert(id.clone(), agent);
             self.update_host(&id);

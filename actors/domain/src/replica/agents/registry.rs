@@ -88,7 +88,7 @@ impl ApplyContext<'_> {
             return Err(rejected(AgentRejection::NameNotInToken(Since)));
         }
         // The name alone would give the agent that host's jobs and secrets.
-        let is_addressed = self.replica.agents.former.contains(&(self.tenant, name.clone()))
+        let is_addressed = self.replica.agents.former.contains_key(&(self.tenant, name.clone()))
             || self.replica.named_hosts.of(self.tenant, name) > 0;
         if token.names.is_empty() && is_addressed && self.replica.format >= TOKEN_NAMES_SINCE {
             return Err(rejected(AgentRejection::NameNeedsToken(Since)));

@@ -142,6 +142,16 @@ impl<'a> AgentService<'a> {
         self.find_agent(find).await
     }
 
+    /// Whether a key that [`Self::authenticate`] has refused was revoked by this cluster.
+    #[must_use]
+    pub fn has_revoked(self, key: &AgentKey) -> bool {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(&key.tenant);
+            tenant
+                .is_some_and(|tenant| replica.has_revoked(&(tenant, key.name.as_str().into()), key.digest()))
+        })
+    }
+
     /// Looks an agent up, and repeats that after a read barrier if this node does not know it.
     pub(super) async fn find_agent(
         self,

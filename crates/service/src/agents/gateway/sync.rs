@@ -20,6 +20,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Overlap;
+use escapement_domain::timestamp::Timestamp;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
 use super::checks::{ResultBounds, check_report, check_uploads, checked_end};
@@ -46,6 +47,8 @@ struct ReportedAttempt {
     number: u32,
     stored_on: Option<NodeId>,
     bounds: ResultBounds,
+    /// The earliest time at which it can have written output.
+    earliest: Timestamp,
 }
 
 impl<'a> AgentService<'a> {
@@ -137,11 +140,14 @@ impl<'a> AgentService<'a> {
         self.deps.machine.read(|replica| {
             let held = replica.agents().get(agent)?.held.get(&execution)?;
             let open = replica.execution(execution)?;
-            let granted_at = open.grant().filter(|grant| grant.token == token)?.since;
+            let grant = open.grant().filter(|grant| grant.token == token)?;
+            let granted_at = grant.since;
             Some(ReportedAttempt {
                 key: ArtifactKey { tenant: open.tenant, task: open.task, execution, token },
                 number: open.attempts,
                 stored_on: held.stored_on,
+                // A lent attempt is granted only when it is reported.
+                earliest: if grant.holder.lent().is_some() { open.scheduled_at } else { granted_at },
                 bounds: ResultBounds {
                     granted_at,
                     now: self.now(),
@@ -156,7 +162,7 @@ impl<'a> AgentService<'a> {
         self,
         agent: &AgentId,
         attempt: &ReportedAttempt,
-        report: AttemptReport,
+        mut report: AttemptReport,
         is_backlogged: &mut bool,
     ) -> Result<Option<AttemptUpdate>, ServiceError> {
         let dependencies = self.gateway.dependencies()?;
@@ -170,6 +176,11 @@ impl<'a> AgentService<'a> {
         *is_backlogged |= upload.output.as_ref().is_some_and(|output| !output.has_room());
         let bytes_max = self.process_rules.get().artifact_bytes;
         let target = ArtifactTarget { store: dependencies.artifacts.as_deref(), key, bytes_max };
+        // Output expires by these times, and the host's clock may be wrong.
+        report
+            .output
+            .iter_mut()
+            .for_each(|chunk| chunk.at = chunk.at.max(attempt.earliest).min(attempt.bounds.now));
         upload.append_output(report.from.chunks, report.output);
         upload.artifacts.append(target, report.from.artifact_bytes, report.artifacts).await;
         let stored = upload.position();
