@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use escapement_domain::codec::CodecError;
@@ -60,6 +60,7 @@ pub struct Machine {
     /// The [weight](weight_of) of those records.
     weight: AtomicU64,
     subscribers: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Applied>>>,
+    is_held: AtomicBool,
 }
 
 impl Default for Machine {
@@ -71,6 +72,7 @@ impl Default for Machine {
             recorded: AtomicU64::new(0),
             weight: AtomicU64::new(0),
             subscribers: Mutex::new(BTreeMap::new()),
+            is_held: AtomicBool::new(false),
         }
     }
 }
@@ -102,6 +104,21 @@ fn estimated_records(command: &Command) -> usize {
 }
 
 impl Machine {
+    /// Marks the state as possibly outdated. As the leader, this node then fires nothing and serves no worker or agent.
+    pub fn hold(&self) {
+        self.is_held.store(true, Ordering::Relaxed);
+    }
+
+    /// Ends a [hold](Machine::hold).
+    pub fn release(&self) {
+        self.is_held.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the state is [held](Machine::hold).
+    pub fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
+    }
+
     /// Applies the commands of one committed entry in order, and returns a response for each.
     ///
     /// A corrupt command is rejected identically on every replica.

@@ -260,6 +260,8 @@ pub struct HostOutage {
     pub until: u64,
     /// Whether the host was partitioned. Otherwise its agent did not run.
     pub is_partition: bool,
+    /// Whether it is the moment in which the agent started with a damaged ledger.
+    pub is_damage: bool,
 }
 
 /// Counters of injected faults and other events in a run.

@@ -60,8 +60,8 @@ pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Ho
     }
 }
 
-/// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, and a rollout
-/// that often reaches its failure limit.
+/// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, a rollout
+/// that often reaches its failure limit, a frequent job on each host, and one that always outlasts its timeout.
 pub(crate) fn fixed() -> Vec<Definition> {
     let each = Hosts { run: RunOn::Each, wait: Some(Span::seconds(10)), ..Hosts::default() };
     let rollout = Hosts {
@@ -75,8 +75,10 @@ pub(crate) fn fixed() -> Vec<Definition> {
             overlap: Overlap::Allow,
             ..task(8_000, 24_000, 0, Hosts { selector: web(), ..Hosts::default() })
         },
-        task(5_000, 15_000, 0, each),
+        task(5_000, 15_000, 0, each.clone()),
         task(4_000, 400, 300, rollout),
+        task(3_000, 300, 0, each),
+        Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
     ]
 }
 
@@ -108,7 +110,7 @@ pub(crate) fn draw(rng: &mut SimRng) -> Definition {
         lost_after: Some(Span(rng.between(LOST_AFTER_MS.0, LOST_AFTER_MS.1))),
         timeout: if rng.per_mille(150) { Span::seconds(1) } else { task.timeout },
         retry: if rng.per_mille(300) { retry(rng) } else { Retry::NONE },
-        overlap: rng.pick(&[Overlap::Skip, Overlap::CancelRunning, Overlap::Allow]),
+        overlap: rng.pick(&[Overlap::Skip, Overlap::QueueOne, Overlap::CancelRunning, Overlap::Allow]),
         delivery: if rng.per_mille(250) { Delivery::AtMostOnce } else { Delivery::AtLeastOnce },
         ..task
     }

@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 45] = [
+    pub const ALL: [(&str, Self); 51] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -64,6 +64,12 @@ impl Plant {
         ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),
         ("late-kill", Self::Program(Bug::LateKill)),
         ("skipped-chunk", Self::Program(Bug::SkippedChunk)),
+        ("served-clone", Self::Program(Bug::ServedClone)),
+        ("resent-attempt", Self::Program(Bug::ResentAttempt)),
+        ("ignored-obstacle", Self::Program(Bug::IgnoredObstacle)),
+        ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),
+        ("unenforced-timeout", Self::Program(Bug::UnenforcedTimeout)),
+        ("followed-clock-jump", Self::Program(Bug::FollowedClockJump)),
         ("fired-lent-occurrence", Self::Program(Bug::FiredLentOccurrence)),
         ("unjournaled-lent-start", Self::Program(Bug::UnjournaledLentStart)),
         ("dropped-returned-occurrence", Self::Program(Bug::DroppedReturnedOccurrence)),

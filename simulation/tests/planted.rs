@@ -23,8 +23,13 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
         Profile::Notifications | Profile::Shards => 10_000,
         Profile::Workflows | Profile::Timers => 20_000,
         Profile::Offline => 40_000,
-        // The other bugs of agents need a long silence under one leader.
-        Profile::Agents if !matches!(plant, Plant::Program(Bug::ReplacedBoundAttempt | Bug::LateKill)) => {
+        // The other bugs of agents need faults of hosts.
+        Profile::Agents
+            if matches!(
+                plant,
+                Plant::Program(Bug::OverlappingBatches | Bug::IgnoredFailureLimit | Bug::SkippedChunk)
+            ) =>
+        {
             10_000
         }
         _ => 60_000,
@@ -273,7 +278,7 @@ fn an_ignored_failure_limit_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_attempt_that_outlives_its_deadline_is_found() {
-    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 6, &["overlap"]);
+    check_found(Plant::Program(Bug::LateKill), Profile::Agents, 7, &["overlap"]);
 }
 
 #[test]
@@ -340,4 +345,40 @@ fn a_key_above_its_concurrency_is_found() {
 #[ignore = "long"]
 fn a_source_that_keeps_firing_after_the_handover_is_found() {
     check_found(Plant::Program(Bug::SourceKeepsFiring), Profile::Shards, 1, &["handed-over"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_clone_that_is_served_is_found() {
+    check_found(Plant::Program(Bug::ServedClone), Profile::Agents, 1, &["accepted", "overlap", "bound-kept"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn an_accepted_attempt_that_is_sent_again_is_found() {
+    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 9, &["accepted"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn work_for_a_blocked_host_is_found() {
+    check_found(Plant::Program(Bug::IgnoredObstacle), Profile::Agents, 2, &["blocked"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_host_that_holds_up_the_others_is_found() {
+    check_found(Plant::Program(Bug::HostBlocksOthers), Profile::Agents, 1, &["independent"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_timeout_that_is_left_to_the_host_is_found() {
+    check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 1, &["convergence"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_host_that_follows_a_jump_of_its_clock_is_found() {
+    check_found(Plant::Program(Bug::FollowedClockJump), Profile::Offline, 2, &["lent-decision"]);
 }

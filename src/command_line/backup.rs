@@ -31,7 +31,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   escapement --address http://10.0.0.2:7070 backup create monday.escapement      through another node
   escapement backup create rescued.escapement --data /var/lib/escapement         from a stopped node, even if its Raft log is damaged
 
-Any node can serve a backup, and the cluster keeps running. Requires the role cluster-admin. The file contains the tasks, executions, calendars, pools, limits and events of every tenant at one log index, so protect it like the nodes' disks. Only its owner can read it. It does not contain program output, token keys or the configuration.";
+Any node can serve a backup, and the cluster keeps running. Requires the role cluster-admin. The file contains the tasks, executions, calendars, pools, limits and events of every tenant at one log index, so protect it like the nodes' disks. Only its owner can read it. It does not contain token keys or the configuration, and has output and artifacts only with --with-files.";
 
 const VERIFY_EXAMPLES: &str = "Examples:
   escapement backup verify /backup/monday.escapement
@@ -46,6 +46,9 @@ pub(super) enum BackupCommand {
     Create {
         /// The file, which must not exist
         file: PathBuf,
+        /// Include the output and artifacts of attempts; every node that has some must be up
+        #[arg(long, conflicts_with = "data")]
+        with_files: bool,
         #[command(flatten)]
         source: DataSource,
     },
@@ -65,10 +68,10 @@ pub(super) enum BackupCommand {
 impl BackupCommand {
     pub(super) fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Create { file, source } => {
+            Self::Create { file, with_files, source } => {
                 let (manifest, bytes) = match source.directory()? {
                     Some(data) => create_from_directory(data, &source, &file)?,
-                    None => with_client(connection, async |client| create(&client, &file).await)?,
+                    None => with_client(connection, async |client| create(&client, &file, with_files).await)?,
                 };
                 note(&format!("wrote {} ({bytes} bytes)", file.display()));
                 show(&manifest, json!({ "bytes": bytes }), "", screen)
@@ -79,11 +82,11 @@ impl BackupCommand {
     }
 }
 
-async fn create(client: &Client, path: &Path) -> Result<(Manifest, u64), Failure> {
+async fn create(client: &Client, path: &Path, with_files: bool) -> Result<(Manifest, u64), Failure> {
     let unwritable = |error: std::io::Error| Failure::file("write", path, &error);
     let mut file = NewFile::begin(path).map_err(unwritable)?;
-    let bytes =
-        download(client, Request::get(["api", "cluster", "backup"]), "backup", &mut file, path).await?;
+    let request = Request::get(["api", "cluster", "backup"]).query("files", with_files.then_some(true));
+    let bytes = download(client, request, "backup", &mut file, path).await?;
     let written = file.sync().map_err(unwritable)?;
     let backup = Backup::open(written).map_err(|error| interruption("backup", &error.to_string()))?;
     file.publish().map_err(unwritable)?;
@@ -134,7 +137,7 @@ fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Re
     let chains = verified.chains.iter().map(|chain| {
         json!({ "tenant": chain.tenant, "events": chain.head.sequence, "hash": chain.head.hash.to_string() })
     });
-    let found = json!({ "tasks": verified.tasks, "tenants": chains.collect::<Vec<Value>>() });
+    let found = json!({ "has_files": backup.has_files(), "tasks": verified.tasks, "tenants": chains.collect::<Vec<Value>>() });
     show(backup.manifest(), found, &chains_table(&verified), screen)
 }
 

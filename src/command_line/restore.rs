@@ -8,32 +8,37 @@ use std::sync::Arc;
 
 use clap::Args;
 use escapement_audit::ReplayUntil;
-use escapement_audit::backup::{Backup, RestoreOptions, RestoreTarget, Restored, restore_shard};
+use escapement_audit::backup::{
+    Backup, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore_with,
+};
 use escapement_cli::audit::parse_until;
 use escapement_cli::cluster::download::unusable;
 use escapement_cli::secrets::master_key::MasterKeyOptions;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
-use escapement_client::screen::Screen;
+use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
-use escapement_client::table::Sheet;
-use escapement_domain::identifier::NodeId;
+use escapement_client::table::{Sheet, Table};
+use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_domain::replica::Replica;
+use escapement_domain::replica::fencing::TOKEN_OFFSET_SINCE;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
 use escapement_service::shards::PeerTenants;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
+use serde::Serialize;
 use serde_json::json;
 
 use super::restore_shard::{peer_tenants, relocations};
 use crate::config::{Config, NodeConfig};
-use crate::runtime::{data_keys, unused_by_dev};
+use crate::runtime::{data_keys, restored_artifacts, unused_by_dev};
 
 /// The directory of the read models.
 const STORE: &str = "store";
 /// The subdirectories that a restore creates.
-const CREATED_DIRECTORIES: [&str; 4] = [STORE, "events", "output", "snapshots"];
+const CREATED_DIRECTORIES: [&str; 5] = [STORE, "artifacts", "events", "output", "snapshots"];
 /// The key files that a restore may create. `dev` keeps its keys in the data directory itself.
 const KEYS: [&str; 3] = ["data.key", "data.key.copy", MASTER_KEY];
 /// The master key file of `dev`.
@@ -106,16 +111,17 @@ impl RestoreCommand {
         let foundation = Foundation::begin(&node.data, &config.cluster, node.id.0)
             .map_err(|error| Failure::caused_by(&error).advise("use a directory that does not exist yet"))?;
         let had_keys = KEYS.map(|key| node.data.join(key).exists());
-        let restored = self.fill(backup, foundation, &config, &node, &peers).inspect_err(|_| {
-            // No node can start on a partial restore. The next attempt reports anything that cannot be
-            // removed.
-            CREATED_DIRECTORIES
-                .iter()
-                .for_each(|directory| drop(std::fs::remove_dir_all(node.data.join(directory))));
-            let made = KEYS.iter().zip(had_keys).filter(|(_, had)| !had);
-            made.for_each(|(key, _)| drop(std::fs::remove_file(node.data.join(key))));
-        })?;
-        self.print_summary(&restored, &node, screen)
+        let (restored, credentials) =
+            self.fill(backup, foundation, &config, &node, &peers).inspect_err(|_| {
+                // No node can start on a partial restore. The next attempt reports anything that cannot be
+                // removed.
+                CREATED_DIRECTORIES
+                    .iter()
+                    .for_each(|directory| drop(std::fs::remove_dir_all(node.data.join(directory))));
+                let made = KEYS.iter().zip(had_keys).filter(|(_, had)| !had);
+                made.for_each(|(key, _)| drop(std::fs::remove_file(node.data.join(key))));
+            })?;
+        self.print_summary(&restored, &credentials, &node, screen)
     }
 
     /// The new cluster's configuration, and its first node.
@@ -157,7 +163,7 @@ impl RestoreCommand {
         config: &Config,
         node: &NodeConfig,
         peers: &PeerTenants,
-    ) -> Result<Restored, Failure> {
+    ) -> Result<(Restored, Vec<Credential>), Failure> {
         let keys = self.keys(config, node)?;
         let foundation = foundation.encrypted_with(DataKeys::of_log(keys.as_ref()));
         let options = StorageOptions { keys: keys.clone(), ..StorageOptions::default() };
@@ -173,21 +179,35 @@ impl RestoreCommand {
         let mut progress = Progress::new("events restored");
         let mut show = |done, all| progress.show(done, all);
         let storage = Arc::new(storage);
+        let mut extras = RestoreExtras::default();
+        extras.format = Some(config.storage.format);
+        if backup.has_files() {
+            let artifacts =
+                restored_artifacts(config, node, keys.clone()).map_err(|error| Failure::caused_by(&error))?;
+            extras.artifacts = Some(Arc::new(artifacts));
+        }
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
         let target = RestoreTarget { foundation, storage, files, address: &address };
-        let restoring = restore_shard(
-            backup,
-            &options,
-            target,
-            |state| relocations(peers, &config.cluster, state),
-            &mut show,
-        );
-        actix_web::rt::System::new().block_on(restoring).map_err(|error| Failure::caused_by(&error))
+        let mut credentials = Vec::new();
+        let inspect = |state: &Replica| {
+            if state.format() < TOKEN_OFFSET_SINCE {
+                note(&format!(
+                    "warning: storage.format is below {TOKEN_OFFSET_SINCE}, so fencing tokens go back to those of the backup, \
+                     attempts on hosts do not wait for the old ones, and output and artifacts are not restored"
+                ));
+            }
+            credentials = credentials_of(state);
+            relocations(peers, &config.cluster, state)
+        };
+        let restoring = restore_with(backup, &options, target, extras, inspect, &mut show);
+        let restored = actix_web::rt::System::new().block_on(restoring);
+        Ok((restored.map_err(|error| Failure::caused_by(&error))?, credentials))
     }
 
     fn print_summary(
         &self,
         restored: &Restored,
+        credentials: &[Credential],
         node: &NodeConfig,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
@@ -201,6 +221,7 @@ impl RestoreCommand {
                 "missed": restored.missed,
                 "lost": restored.lost,
                 "open": restored.open,
+                "credentials": credentials,
             });
             return screen.line(&output.to_string());
         }
@@ -219,8 +240,44 @@ impl RestoreCommand {
             ),
             None => format!("escapement dev --data {data}"),
         };
-        screen.text(&format!("{sheet}\nStart it: {next}\n"))
+        let mut table = Table::new(["TENANT", "KIND", "NAME"]);
+        for Credential { tenant, kind, name } in credentials {
+            table.row([tenant.to_string(), (*kind).to_owned(), name.to_string()]);
+        }
+        let advice =
+            "These are valid in the new cluster. Revoke those again that were revoked after the backup:";
+        let listed = if credentials.is_empty() { String::new() } else { format!("\n{advice}\n{table}") };
+        screen.text(&format!("{sheet}{listed}\nStart it: {next}\n"))
     }
+}
+
+/// Something that grants access, and may have been revoked since the backup.
+#[derive(Debug, Serialize)]
+struct Credential {
+    tenant: Arc<str>,
+    kind: &'static str,
+    name: Arc<str>,
+}
+
+fn credentials_of(state: &Replica) -> Vec<Credential> {
+    let mut all = Vec::new();
+    for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
+        let keys = state.security().api_keys_of(number).map(|(name, _)| ("api_key", name));
+        let grants = state.security().grants_of(number).map(|(name, _)| ("grant", name));
+        let agents = state
+            .agents()
+            .of(number)
+            .filter(|(_, agent)| agent.key.is_some())
+            .map(|(name, _)| ("agent", name));
+        let tokens = state.agents().tokens_of(number).filter(|(_, token)| token.expires_at > state.logged());
+        let found = keys.chain(grants).chain(agents).chain(tokens.map(|(id, _)| ("join_token", id)));
+        all.extend(found.map(|(kind, name)| Credential {
+            tenant: tenant.name.clone(),
+            kind,
+            name: name.clone(),
+        }));
+    }
+    all
 }
 
 fn occupied(data: &Path) -> Failure {

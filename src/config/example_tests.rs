@@ -58,6 +58,7 @@ const EXAMPLES: &[&str] = &[
     "shards.key_file",
     "shards.ca_file",
     "shards.assign_to",
+    "shards.wait_at_start",
     "shards.clusters",
 ];
 

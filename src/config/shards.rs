@@ -12,7 +12,8 @@ use super::error::ConfigFieldErrors;
 use super::sections::{Reader, is_cluster_name};
 
 /// The keys of the section.
-pub(super) const KEYS: &[&str] = &["directory", "key_file", "ca_file", "assign_to", "clusters"];
+pub(super) const KEYS: &[&str] =
+    &["directory", "key_file", "ca_file", "assign_to", "wait_at_start", "clusters"];
 const KEY_BYTES_MIN: usize = 32;
 
 type Clusters = BTreeMap<Arc<str>, Vec<String>>;
@@ -28,6 +29,8 @@ pub struct ShardsConfig {
     pub ca_file: Option<PathBuf>,
     /// The shards that receive new tenants; the directory if it is empty.
     pub assign_to: Vec<Arc<str>>,
+    /// Whether a cluster that starts runs nothing until all other shards have responded.
+    pub wait_at_start: bool,
     /// The API URLs of each shard, without a trailing slash.
     pub clusters: BTreeMap<Arc<str>, Vec<String>>,
 }
@@ -72,7 +75,9 @@ pub(super) fn read(
         entry.text().filter(|path| !path.is_empty()).map(|path| base.join(path))
     });
     let ca_file = reader.file("ca_file", base);
+    let wait_at_start = reader.given("wait_at_start", "true or false", |entry| entry.flag());
     Some(ShardsConfig {
+        wait_at_start: wait_at_start.unwrap_or(false),
         directory: directory?,
         key_file: key_file?,
         ca_file,

@@ -57,6 +57,17 @@ pub(super) fn open_disk(
     Ok((NodeDisk { disk_space, artifacts: Arc::new(artifacts.clone()) }, artifacts))
 }
 
+/// Opens the artifacts of a node that is being restored. It moves them to the archive once it runs.
+pub(crate) fn restored_artifacts(
+    config: &Config,
+    node: &NodeConfig,
+    keys: Option<DataKeys>,
+) -> Result<DiskArtifacts, RunError> {
+    let mut config = config.clone();
+    config.storage.archive = None;
+    Ok(open_disk(&config, node, keys, &Vault::default(), &Metrics::new(node.id.0))?.1)
+}
+
 /// See the [module](self).
 #[derive(Clone)]
 pub(super) struct ArtifactUpkeep {
@@ -116,9 +127,10 @@ impl ArtifactUpkeep {
     }
 
     fn may_remove(&self, key: ArtifactKey, stored_at: Timestamp, cutoff: Option<Timestamp>) -> bool {
-        // A fencing token is a sequence number in the tenant's log, so it tells a deleted tenant from its successor.
-        let deleted_at =
-            self.machine.read(|state| state.deletions().get(&key.tenant).map(|deletion| deletion.sequence));
+        // Fencing tokens grow with the tenant's log, so they tell a deleted tenant from its successor.
+        let deleted_at = self
+            .machine
+            .read(|state| Some(state.token_at(key.tenant, state.deletions().get(&key.tenant)?.sequence)));
         if deleted_at.is_some_and(|deleted_at| key.token <= deleted_at) {
             return true;
         }

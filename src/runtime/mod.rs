@@ -28,6 +28,7 @@ mod scrub;
 mod settings;
 mod shards;
 
+pub(crate) use artifacts::restored_artifacts;
 pub(crate) use keys::data_keys;
 pub use run::{DevOptions, ServerOptions, run_dev, run_server};
 pub(crate) use run::{run_dev_with_config, unused_by_dev};

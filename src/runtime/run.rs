@@ -284,7 +284,7 @@ async fn serve(
     let directory = prepare_directory(directory, data_keys.as_ref()).await;
     let reloader = source.map(|source| Reloader::new(source, &config, &node_config, data_keys.clone()));
     let metrics = Metrics::new(node_config.id.0);
-    let machine = Arc::<Machine>::default();
+    let machine = shards::new_machine(&config);
     let traces = Tracing::start(&config.traces_of(node_config.id), &metrics).map_err(RunError::Traces)?;
     let tls = config.load_tls(&node_config)?;
     let (transport, formation) =

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
+use escapement_actors::machine::Machine;
 use escapement_domain::record::Hash;
 use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -13,6 +14,15 @@ use escapement_telemetry::Metrics;
 
 use super::run_error::{RunError, system};
 use crate::config::{Config, KeySource};
+
+/// The state of a shard is held from the start, until [`serve_api`] has compared it with the others.
+pub(super) fn new_machine(config: &Config) -> Arc<Machine> {
+    let machine = Arc::<Machine>::default();
+    if config.shards.is_some() {
+        machine.hold();
+    }
+    machine
+}
 
 /// The link comes first, so that no request creates a tenant without the directory.
 pub(super) fn serve_api(
@@ -25,8 +35,9 @@ pub(super) fn serve_api(
 ) -> Result<ServerHandle, RunError> {
     let (token_keys, source) = (keys.clone(), config.keys.clone());
     let link = shard_link(config, move || fingerprint(&token_keys, &source))?;
-    if let Some(link) = &link {
+    if let Some((link, shards)) = link.as_ref().zip(config.shards.as_ref()) {
         service.shard_service().connect(Arc::new(link.clone()));
+        service.shard_service().check_shards_at_start(shards.wait_at_start);
     }
     Ok(serve_linked(listener, service.clone(), keys.clone(), metrics.clone(), options, link)?)
 }

@@ -27,7 +27,7 @@ const PASSWORD: &str = "made-up-password-43";
 
 /// One node and the agents `web-1` to `web-COUNT`.
 #[track_caller]
-fn fleet(count: u32) -> (Cluster, Api, Vec<Agent>) {
+pub(crate) fn fleet(count: u32) -> (Cluster, Api, Vec<Agent>) {
     let cluster = Cluster::start(1);
     let api = cluster.any();
     let token = join_token(&api);
@@ -36,14 +36,14 @@ fn fleet(count: u32) -> (Cluster, Api, Vec<Agent>) {
 }
 
 /// A manual task that runs a script once, on one web server.
-fn on_web(name: &str, line: &str) -> Value {
+pub(crate) fn on_web(name: &str, line: &str) -> Value {
     let fields = json!({ "hosts": { "match": { "role": "web" } }, "retry": { "max_attempts": 1 } });
     with(script(name, &manual(), line), fields)
 }
 
 /// Starts a job on a web server, and returns its execution once its first output is stored.
 #[track_caller]
-fn start_counting(api: &Api, job: &CountingJob) -> String {
+pub(crate) fn start_counting(api: &Api, job: &CountingJob) -> String {
     let id = run(api, &api.create_id(&on_web("count", &job.script("0.1", 1))));
     until("output arrives while the job runs", || output_lines(api, &id).is_some_and(|it| !it.is_empty()));
     id
@@ -306,4 +306,22 @@ fn a_job_with_lost_after_outlives_restarts_of_its_node() {
     cluster.await_ready();
     job.release();
     job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
+fn a_link_between_artifacts_reaches_a_later_step_and_a_download() {
+    let (cluster, api, _agents) = fleet(1);
+    let build = "mkdir lib; echo code > lib/a.so.1; ln -s a.so.1 lib/a.so; ln -s /etc lib/outside";
+    let steps = json!({
+        "build": { "action": { "type": "process", "shell": build, "artifacts": ["lib"] } },
+        "use": { "needs": ["build"], "action": { "type": "process", "shell": "cd $ESCAPEMENT_ARTIFACTS/build/lib; [ -L a.so ] && grep code a.so" } },
+    });
+    let task =
+        json!({ "name": "link", "trigger": manual(), "steps": steps, "hosts": { "names": ["web-1"] } });
+    let id = run(&api, &api.create_id(&task));
+    await_status(&api, &id, "succeeded");
+    let to = cluster.scratch_dir().join("download");
+    run_cli(&api, &["artifact", "download", &id, "--to", &to.display().to_string()], None).expect(0);
+    assert_eq!(fs::read_link(to.join("build/lib/a.so")).unwrap().to_str(), Some("a.so.1"));
+    assert_eq!(fs::read_dir(to.join("build/lib")).unwrap().count(), 2);
 }

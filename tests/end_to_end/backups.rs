@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Value, json};
 
+use crate::harness::agent::output_lines;
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
@@ -14,7 +16,7 @@ use crate::harness::definitions::{
 };
 use crate::harness::program::{CliOutput, escapement, run_cli};
 use crate::harness::target::Target;
-use crate::harness::wait::{now_ms, until};
+use crate::harness::wait::{eventually, now_ms, until};
 
 /// The instant in a field, in ms since 1970.
 fn instant(value: &Value, name: &str) -> i64 {
@@ -143,4 +145,52 @@ fn the_last_of_three_replicas_recovers_as_a_single_node_cluster() {
         .expect(0);
     run_cli(&cluster.api(2), &["cluster", "promote", "4"], None).expect(0);
     run_cli(&cluster.api(2), &["audit", "verify"], None).expect(0);
+}
+
+#[test]
+fn each_restore_raises_the_fencing_tokens_and_has_the_files_only_if_the_backup_does() {
+    let mut cluster = Cluster::start(2);
+    let api = cluster.any();
+    let action = json!({ "type": "process", "shell": "echo $ESCAPEMENT_FENCING_TOKEN | tee file", "artifacts": ["file"] });
+    let task = api.create_id(
+        &json!({ "name": "keeps", "trigger": manual(), "steps": { "only": { "action": action } } }),
+    );
+    // The step's execution, and the token that it has printed.
+    let run_once = |api: &Api| {
+        let id = text(&await_status(api, &run(api, &task), "succeeded"), "id");
+        let steps = items(&api.get(&format!("/api/executions?run_id={id}")));
+        let step = steps.iter().find(|it| it["step"] == "only").expect("a step");
+        let printed = eventually("there is output", || output_lines(api, &text(step, "id"))?.pop());
+        (text(step, "id"), printed.parse::<u64>().expect("a token"))
+    };
+    let earlier = [run_once(&api), run_once(&api)];
+    run_cli(&api, &["token", "create", "--name", "deploy", "--role", "viewer"], None).expect(0);
+    let [plain, whole] =
+        ["plain", "whole"].map(|name| cluster.scratch_dir().join(name).display().to_string());
+    backup(&api, &plain).expect(0);
+    run_cli(&api, &["backup", "create", &whole, "--with-files"], None).expect(0);
+    let mut newest = run_once(&api).1;
+    for file in [&plain, &whole] {
+        cluster.running().into_iter().for_each(|id| cluster.kill(id));
+        let report = restore(&mut cluster, file, &[]);
+        assert_eq!(report["credentials"], json!([{ "tenant": "acme", "kind": "api_key", "name": "deploy" }]));
+        let api = cluster.api(1);
+        for (id, token) in &earlier {
+            let logs = run_cli(&api, &["execution", "logs", id], None).expect(0).out;
+            let artifact =
+                api.send("GET", &format!("/api/executions/{id}/artifacts/content?path=file"), &[], None);
+            assert_eq!(logs.contains("was not in the backup"), *file == plain, "{logs}");
+            assert_eq!(logs.contains(&format!("stdout {token}")), *file == whole, "{logs}");
+            assert_eq!(artifact.body == format!("{token}\n"), *file == whole, "{}", artifact.body);
+        }
+        let token = run_once(&api).1;
+        assert!(token > newest && token < 1 << 53, "{token} after {newest}");
+        newest = token;
+    }
+    let artifacts = cluster.data(1).join("artifacts");
+    let has_files =
+        || Command::new("find").arg(&artifacts).args(["-type", "f"]).output().unwrap().stdout.len() > 1;
+    assert!(has_files());
+    run_cli(&cluster.api(1), &["tenant", "delete", "acme", "--yes"], None).expect(0);
+    until("the deleted tenant's artifacts are removed", || !has_files());
 }

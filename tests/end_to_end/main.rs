@@ -41,6 +41,7 @@ mod events;
 mod executions;
 mod explanation;
 mod failover;
+mod faulty_hosts;
 mod filters;
 mod fires;
 mod first_day;

@@ -10,7 +10,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{await_status, manual, run, script, with, worker_of};
 use crate::harness::external_worker::{lease, path, queued, succeed};
-use crate::harness::program::watch;
+use crate::harness::program::{run_cli, watch};
 use crate::harness::shards::{EAST, Shards, WEST, await_phase, move_tenant, start_move};
 use crate::harness::wait::{eventually, until};
 
@@ -172,4 +172,30 @@ fn uploads_that_span_two_moves_end_complete() {
         succeed(&api, &leased);
         assert_eq!(stdout(&api, &text(&leased, "id")), output);
     }
+}
+
+#[test]
+fn a_move_needs_the_artifacts_of_an_open_run_unless_it_is_forced_and_warns_of_tasks_on_nodes() {
+    let shards = Shards::start(1);
+    let (admin, api) = (shards.east.any(), tenant_api(&shards.east));
+    let steps = json!({
+        "build": { "action": keeping_file("echo built > file") },
+        "approve": { "needs": ["build"], "approval": { "role": "admin" } },
+    });
+    let id = run(&api, &api.create_id(&json!({ "name": "release", "trigger": manual(), "steps": steps })));
+    api.create(&with(script("local", &manual(), "true"), json!({ "hosts": { "names": ["node-1"] } })));
+    until("the approval waits", || items(&api.get(&format!("/api/executions?run_id={id}"))).len() == 3);
+    for file in fs::read_dir(shards.east.data(1).join("artifacts")).unwrap().flatten().map(|it| it.path()) {
+        if file.is_file() && file.extension().is_none_or(|it| it != "index") {
+            fs::write(&file, vec![0; fs::read(&file).unwrap().len()]).unwrap();
+        }
+    }
+    let started = run_cli(&admin, &["tenant", "move", TENANT, "--to", WEST, "--no-wait"], None).expect(0);
+    assert!(started.err.contains("choose nodes of `east`") && started.err.contains(": local"), "{started:?}");
+    until("the move waits", || {
+        await_phase(&admin, TENANT, "copying")["problem"]
+            .as_str()
+            .is_some_and(|it| it.contains("an open run needs"))
+    });
+    run_cli(&admin, &["tenant", "move", TENANT, "--to", WEST, "--force"], None).expect(0);
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::harness::agent::{Agent, CountingJob, join_token};
 use crate::harness::api::{Api, Reply, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_status, call, executions, manual, noop, run, script, with};
+use crate::harness::definitions::{await_status, call, executions, manual, noop, once_in, run, script, with};
 use crate::harness::external_worker::{lease, path, queued, reports, succeed};
 use crate::harness::shards::{EAST, Shards, WEST, await_phase, move_tenant, start_move};
 use crate::harness::target::Target;
@@ -247,6 +247,10 @@ fn a_source_that_returns_with_data_from_before_the_move_stops_its_copy_and_forwa
         cluster.any().send("POST", TASKS, &[], Some(&task.to_string())).expect(201);
     };
     create(&shards.east, "before-the-move");
+    let receiver = Target::start();
+    let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } });
+    put(&shards.east.any(), "/api/notifications/team", &rule).expect(201);
+    shards.east.any().create(&call("once", &once_in(8_000), &receiver.url("/once")));
     let (data, saved) = (shards.east.data(1), shards.east.scratch_dir().join("saved"));
     shards.east.terminate(1);
     assert!(std::process::Command::new("cp").arg("-a").args([&data, &saved]).status().unwrap().success());
@@ -254,10 +258,21 @@ fn a_source_that_returns_with_data_from_before_the_move_stops_its_copy_and_forwa
     shards.await_linked();
     move_tenant(&shards.east.any(), "acme", WEST);
     create(&shards.west, "after-the-move");
+    until("the tenant's task has succeeded", || {
+        shards.west.any().get("/api/executions?status=succeeded")["items"][0].is_object()
+    });
 
     shards.east.terminate(1);
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&saved, &data).unwrap();
+    shards.west.terminate(1);
+    shards.link("wait_at_start = true");
+    shards.east.restart(1);
+    until("the silent shard is reported", || {
+        receiver.calls().iter().any(|call| call.body.contains("ShardUnconfirmed"))
+    });
+    assert_eq!(receiver.calls_to("/once").len(), 1, "the outdated copy has fired");
     shards.launch();
     until("east forwards to west", || names(&shards.east).contains("after-the-move"));
+    assert_eq!(receiver.calls_to("/once").len(), 1);
 }

@@ -51,7 +51,7 @@ pub fn covered_artifacts<'a>(
             step: step.clone(),
             item: kept.item,
             path: artifact.path.clone(),
-            sha256: artifact.sha256,
+            sha256: artifact.covered_digest(),
         }));
     }
     covered.sort_unstable();

@@ -440,6 +440,15 @@ pub enum Request {
     },
     /// A step of moving or importing a tenant.
     Shard(Box<crate::shard::ShardRequest>, Since<22>),
+    /// Records whether a shard has responded since this cluster started.
+    CheckShard {
+        /// That shard.
+        shard: Arc<str>,
+        /// The result.
+        check: crate::event::ShardCheck,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 /// An override of one future occurrence.

@@ -95,6 +95,18 @@ pub enum Bug {
     SourceKeepsFiring,
     /// Steps of workflows start although their tenant is at its quota of open executions.
     StepsBeyondQuota,
+    /// The cluster serves every instance of an agent.
+    ServedClone,
+    /// The order of an accepted attempt is sent again.
+    ResentAttempt,
+    /// A host that cannot start work is offered attempts.
+    IgnoredObstacle,
+    /// A run that is open on one host makes all hosts skip the next occurrence.
+    HostBlocksOthers,
+    /// A host decides lent occurrences by its wall clock, even right after a jump.
+    FollowedClockJump,
+    /// The cluster leaves `timeout` to the host.
+    UnenforcedTimeout,
 }
 
 #[cfg(feature = "planted")]

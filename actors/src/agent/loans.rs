@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::agent::borrowed::Borrowed;
+use escapement_domain::agent::instance::{LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
 use escapement_domain::agent::loan::LentDecision;
 use escapement_domain::agent::protocol::{
     Assignment, AttemptId, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX,
@@ -23,9 +24,11 @@ use tokio::sync::{Notify, watch};
 
 use super::AgentDependencies;
 use super::ports::{Ledger, Supervisors};
+use super::steady_time::SteadyTime;
 use crate::ports::Clock;
 
-/// How long a starting agent waits for the cluster, which may have recalled its overdue occurrences.
+/// How long a starting agent waits for the cluster, which may have recalled its overdue occurrences or serve
+/// another instance.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest sleep while an occurrence is pending, because the clock may be set or the host suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
@@ -41,6 +44,9 @@ pub(super) struct Loans {
     entries: Mutex<BTreeMap<TaskId, Borrowed>>,
     /// When the ledger was read, on the monotonic clock.
     loaded_at: Duration,
+    time: Mutex<SteadyTime>,
+    /// Nothing is decided before this time on the monotonic clock, unless the cluster serves this instance.
+    paused_until: Mutex<Duration>,
     /// Notified when a request has ended, with or without a response.
     pub(super) exchanged: Notify,
     /// Notified when there is a new outcome.
@@ -62,19 +68,50 @@ impl Loans {
         };
         let entries = Mutex::new(ledger.load().into_iter().map(read).collect());
         let (loaded_at, exchanged, decided) = (clock.monotonic(), Notify::new(), Notify::new());
-        Self { ledger, supervisors, clock, report, entries, loaded_at, exchanged, decided }
+        let time = Mutex::new(SteadyTime::new(clock.now(), loaded_at));
+        let paused_until = Mutex::new(loaded_at + FIRST_CONTACT_TIMEOUT);
+        Self {
+            ledger,
+            supervisors,
+            clock,
+            report,
+            entries,
+            loaded_at,
+            time,
+            paused_until,
+            exchanged,
+            decided,
+        }
     }
 
     /// The entry of a task that the ledger lacks. Occurrences may have started under an earlier ledger that was
     /// deleted. The ledger is not newer than this process, whatever the clock said when it was created.
     fn new_entry(&self, task: TaskId) -> Borrowed {
         let uptime = self.clock.monotonic().saturating_sub(self.loaded_at);
-        let started = self.clock.now().minus(Span(u64::try_from(uptime.as_millis()).unwrap_or(0)));
+        let started = self.now().minus(Span(u64::try_from(uptime.as_millis()).unwrap_or(0)));
         Borrowed::empty(task, self.ledger.created_at().min(started))
     }
 
-    pub(super) fn now(&self) -> Timestamp {
+    fn now(&self) -> Timestamp {
+        self.time.lock().now(self.clock.now(), self.clock.monotonic())
+    }
+
+    pub(super) fn wall_time(&self) -> Timestamp {
         self.clock.now()
+    }
+
+    /// Applies the time that a node has read during the last `elapsed`.
+    pub(super) fn compare_time(&self, cluster: Timestamp, elapsed: Duration) {
+        self.time.lock().compare(cluster, elapsed, self.clock.now(), self.clock.monotonic());
+    }
+
+    /// Another instance may be starting the occurrences.
+    pub(super) fn pause(&self) {
+        *self.paused_until.lock() = self.clock.monotonic() + Duration::from(RESPONSE_TIMEOUT);
+    }
+
+    pub(super) fn lent_starts(&self) -> Vec<LentStarts> {
+        self.entries.lock().values().filter_map(Borrowed::lent_starts).take(LENT_STARTS_MAX).collect()
     }
 
     /// The reports of all loans, with at most `outcomes_max` outcomes together.
@@ -106,7 +143,13 @@ impl Loans {
     ///
     /// # Errors
     /// The ledger cannot be written. The affected loans are unchanged.
-    pub(super) fn apply(&self, loans: Vec<LoanAssignment>, attempts: &[Assignment]) -> io::Result<()> {
+    pub(super) fn apply(
+        &self,
+        loans: Vec<LoanAssignment>,
+        attempts: &[Assignment],
+        has_cluster_time: bool,
+    ) -> io::Result<()> {
+        *self.paused_until.lock() = Duration::ZERO;
         let mut entries = self.entries.lock();
         let mut omitted = std::mem::take(&mut *entries);
         let mut stored = Ok(());
@@ -115,6 +158,7 @@ impl Loans {
             let before = omitted.remove(&task).unwrap_or_else(|| self.new_entry(task));
             let mut entry = before.clone();
             let mut is_changed = entry.follow(assignment);
+            is_changed |= has_cluster_time && entry.rewind(self.now());
             for attempt in attempts.iter().filter(|attempt| attempt.exclusive_task == Some(task)) {
                 is_changed |= entry.attempts.insert(attempt.id);
             }
@@ -131,7 +175,7 @@ impl Loans {
                 tracing::warn!(%task, starts, "the cluster has written off a loan; its last runs are not recorded");
             }
             if let Err(error) = self.ledger.remove(task) {
-                entries.insert(task, Borrowed::empty(task, self.clock.now()));
+                entries.insert(task, Borrowed::empty(task, self.now()));
                 stored = Err(error);
             }
         }
@@ -140,8 +184,6 @@ impl Loans {
 
     /// Decides each lent occurrence when it is due. Never returns.
     pub(super) async fn run<T>(&self) -> T {
-        // Either way the occurrences are the host's to run.
-        let _ = tokio::time::timeout(FIRST_CONTACT_TIMEOUT, self.exchanged.notified()).await;
         loop {
             match self.decide_due() {
                 Some(delay) => drop(tokio::time::timeout(delay, self.exchanged.notified()).await),
@@ -152,12 +194,16 @@ impl Loans {
 
     /// Returns the delay until the next check, or `None` if nothing is pending.
     fn decide_due(&self) -> Option<Duration> {
+        let pause = self.paused_until.lock().saturating_sub(self.clock.monotonic());
+        if !pause.is_zero() {
+            return Some(pause);
+        }
         let delay_of = |(task, entry): (&TaskId, &mut Borrowed)| {
             if let Err(error) = self.decide(*task, entry) {
                 tracing::error!(%task, %error, "cannot write to the ledger, so a lent occurrence cannot start");
                 return Some(SLEEP_MAX);
             }
-            let delay = Duration::from(entry.next_due()?.since(self.clock.now()));
+            let delay = Duration::from(entry.next_due()?.since(self.now()));
             Some(if delay.is_zero() { SLOT_POLL } else { delay.min(SLEEP_MAX) })
         };
         self.entries.lock().iter_mut().filter_map(delay_of).min()
@@ -165,8 +211,8 @@ impl Loans {
 
     /// Decides a loan's due occurrences, unless one must wait for a slot.
     fn decide(&self, task: TaskId, entry: &mut Borrowed) -> io::Result<()> {
-        while entry.next_due().is_some_and(|due| due <= self.clock.now()) {
-            let (now, attempts) = (self.clock.now(), self.supervisors.attempts());
+        while entry.next_due().is_some_and(|due| due <= self.now()) {
+            let (now, attempts) = (self.now(), self.supervisors.attempts());
             let running: BTreeSet<AttemptId> =
                 attempts.iter().filter(|it| it.end.is_none()).map(|it| it.id).collect();
             let has_slot = running.len() < self.report.borrow().slots as usize;

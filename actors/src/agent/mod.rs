@@ -1,7 +1,8 @@
 //! The agent's loop: it exchanges heartbeats for attempts, and passes both between the cluster and supervisors.
 //!
-//! Invariants: an attempt starts at most once, because it is journaled first and forgotten only when the cluster
-//! no longer lists it. A deadline counts from when an acknowledged heartbeat was sent, so it passes here before it
+//! Invariants: an attempt starts at most once, because the cluster records its acceptance first and then never sends
+//! it again. An older cluster relies on the journal, which keeps an attempt until the cluster no longer lists it.
+//! A deadline counts from when an acknowledged heartbeat was sent, so it passes here before it
 //! passes on the leader. Attempts of one execution never run on a host at the same time.
 //!
 //! Does not contain: HTTP, processes or files, which are behind [`Cluster`], [`Supervisors`] and [`Ledger`].
@@ -10,19 +11,23 @@
 //!
 //! 1. `apply` grants the execution to an agent, in the same step as it would to a node.
 //! 2. The node that holds the agent's long poll responds with the order, including its secrets.
-//! 3. The agent journals the attempt and starts a supervisor, which runs the executor and spools the output.
+//! 3. The agent accepts it in its next request. After the response, it journals the attempt and starts
+//!    a supervisor, which runs the executor and spools the output.
 //! 4. Later heartbeats upload the output and the result. The node proposes the result once it has stored all
 //!    output.
 
+mod instance;
 mod loans;
 mod ports;
 mod session;
+mod steady_time;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
 use escapement_domain::agent::AgentReport;
+use escapement_domain::agent::instance::Standing;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +41,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
 /// How long new output waits for more, so that a talkative job does not cause a request for each line.
 const OUTPUT_DELAY: Duration = Duration::from_millis(200);
+/// How often an instance asks whether it may replace another.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a stopping agent tries to tell the cluster.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -65,11 +72,12 @@ impl std::fmt::Debug for AgentDependencies {
 /// Runs an agent until `stop` fires. Its attempts keep running, and the next start reattaches to them.
 ///
 /// # Errors
-/// The cluster's reason for rejecting the agent's key.
+/// The cluster's reason for rejecting the agent's key, or for refusing this instance.
 #[boxed]
 pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Result<(), String> {
     let loans = Arc::new(Loans::load(&dependencies));
-    let mut session = Session::new(dependencies.supervisors.clone(), loans.clone());
+    let mut session =
+        Session::new(dependencies.supervisors.clone(), loans.clone(), dependencies.entropy.bits() as u64);
     let work = async {
         tokio::select! {
             biased;
@@ -82,10 +90,11 @@ pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Re
     }
     // Without slots, the agent gets no work that another host could start at once.
     let report = AgentReport { slots: 0, ..dependencies.report.borrow().clone() };
-    let mut request = session.request(report);
-    request.wait = escapement_domain::timestamp::Span::ZERO;
-    if !matches!(tokio::time::timeout(FAREWELL_TIMEOUT, dependencies.cluster.sync(request)).await, Ok(Ok(_)))
-    {
+    let request = session.farewell(report);
+    if !matches!(
+        tokio::time::timeout(FAREWELL_TIMEOUT, dependencies.cluster.exchange(request)).await,
+        Ok(Ok(_))
+    ) {
         tracing::debug!("the cluster was not told that the agent stops");
     }
     Ok(())
@@ -98,21 +107,28 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
     loop {
         let report = dependencies.report.borrow().clone();
         let request = session.request(report);
-        let (sent, timeout) = (supervisors.now(), session.timeout_of(&request));
-        let is_held = request.wait.0 > 0;
+        let (sent, timeout) = (supervisors.now(), session.timeout_of(&request.sync));
+        let is_held = request.sync.wait.0 > 0;
         let response = tokio::select! {
             biased;
-            response = tokio::time::timeout(timeout, dependencies.cluster.sync(request)) => response,
+            response = tokio::time::timeout(timeout, dependencies.cluster.exchange(request)) => response,
             () = news(session, supervisors, loans), if is_held => continue,
         };
         loans.exchanged.notify_one();
         let error = match response {
             Ok(Ok(response)) => {
                 if delay.take().is_some() {
-                    tracing::info!(node = %response.node, "connected to the cluster again");
+                    tracing::info!(node = %response.sync.node, "connected to the cluster again");
                 }
-                if !session.apply(response, sent) {
-                    tokio::time::sleep(RETRY_DELAY_MAX / 3).await;
+                match session.admit(response.admission.as_ref(), sent) {
+                    Standing::Refused(other) => {
+                        return format!(
+                            "it already runs as {other}, and this data directory has the same key"
+                        );
+                    }
+                    Standing::Waiting => tokio::time::sleep(CLAIM_INTERVAL).await,
+                    _ if session.apply(response, sent) => {}
+                    _ => tokio::time::sleep(RETRY_DELAY_MAX / 3).await,
                 }
                 continue;
             }

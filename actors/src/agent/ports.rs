@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
-    AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
+    AttemptId, Chunk, EncodedOrder, HostRequest, HostResponse, Position, SyncRequest, SyncResponse,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
@@ -18,6 +18,14 @@ pub trait Cluster: Send + Sync + 'static {
     /// # Errors
     /// [`SyncError`], which says whether to try again.
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>>;
+    /// As [`Cluster::sync`], with the parts about the instance. The default is for a cluster that does not know them.
+    ///
+    /// # Errors
+    /// As [`Cluster::sync`].
+    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
+        let response = self.sync(request.sync);
+        Box::pin(async move { response.await.map(HostResponse::from) })
+    }
 }
 
 /// Why a request got no response.
@@ -60,6 +68,21 @@ pub trait Supervisors: Send + Sync + 'static {
     fn read(&self, id: AttemptId, from: Position, bytes_max: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)>;
     /// Resolves when [`Supervisors::attempts`] may have changed since it was last called. Cancel-safe.
     fn changed(&self) -> BoxFuture<'static, ()>;
+    /// Checks that the journal can take another attempt.
+    ///
+    /// # Errors
+    /// Why it cannot, for an administrator.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
+    }
+    /// Identifies the journal's lock in this boot of this machine. A copy of the journal has another.
+    fn lock(&self) -> Option<u64> {
+        None
+    }
+    /// Where an administrator finds this process.
+    fn description(&self) -> String {
+        "an unnamed process".into()
+    }
 }
 
 /// An attempt in the journal.

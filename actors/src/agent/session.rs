@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::agent::instance::Standing;
 use escapement_domain::agent::protocol::{
-    Assignment, AttemptId, AttemptReport, LoanReport, Position, SyncRequest, SyncResponse, UPLOAD_BYTES_MAX,
-    WAIT_MAX,
+    Admission, Assignment, AttemptId, AttemptReport, EncodedOrder, HostRequest, HostResponse, LoanReport,
+    Position, SyncRequest, UPLOAD_BYTES_MAX, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
@@ -15,6 +16,7 @@ use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::timestamp::{Span, Timestamp};
 
+use super::instance::{CHECK_INTERVAL, OwnInstance};
 use super::loans::Loans;
 use super::ports::{LocalAttempt, Supervisors};
 
@@ -34,12 +36,23 @@ struct Known {
     is_lent: bool,
 }
 
-/// An agent's memory between requests. Losing it costs one request.
+/// The order of an attempt that has not started.
+struct Offer {
+    order: EncodedOrder,
+    /// Whether requests accept it. The start must directly follow one that did, because the timeout counts from there.
+    is_accepting: bool,
+}
+
+/// An agent's memory between requests. Losing it costs one request, and the attempts that were about to start.
 pub(super) struct Session {
     supervisors: Arc<dyn Supervisors>,
     loans: Arc<Loans>,
     known: BTreeMap<AttemptId, Known>,
+    instance: OwnInstance,
+    offers: BTreeMap<AttemptId, Offer>,
     stopping: BTreeSet<AttemptId>,
+    /// The attempts that were killed for their timeout.
+    overdue: BTreeSet<AttemptId>,
     /// The ends of attempts that are not in the journal and never will be.
     declined: BTreeMap<AttemptId, AgentEnd>,
     /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
@@ -49,9 +62,21 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(supervisors: Arc<dyn Supervisors>, loans: Arc<Loans>) -> Self {
-        let (known, stopping, declined, unreadable) = Default::default();
-        Self { supervisors, loans, known, stopping, declined, unreadable, is_urgent: true }
+    pub(super) fn new(supervisors: Arc<dyn Supervisors>, loans: Arc<Loans>, id: u64) -> Self {
+        let (known, offers, stopping, overdue, declined, unreadable) = Default::default();
+        let instance = OwnInstance::new(supervisors.clone(), id);
+        Self {
+            supervisors,
+            loans,
+            known,
+            instance,
+            offers,
+            stopping,
+            overdue,
+            declined,
+            unreadable,
+            is_urgent: true,
+        }
     }
 
     pub(super) fn lost_contact(&mut self) {
@@ -87,7 +112,26 @@ impl Session {
             })
     }
 
-    pub(super) fn request(&mut self, report: AgentReport) -> SyncRequest {
+    pub(super) fn request(&mut self, report: AgentReport) -> HostRequest {
+        let instance = self.instance.report(self.loans.lent_starts());
+        let mut request = HostRequest::from(self.sync_request(report));
+        request.instance = Some(instance);
+        request.accepts = self.offers.iter().filter(|(_, it)| it.is_accepting).map(|(id, _)| *id).collect();
+        let running = self.supervisors.attempts().into_iter().filter(|local| local.end.is_none());
+        request.running = running.map(|local| (local.id, self.overdue.contains(&local.id))).collect();
+        request
+    }
+
+    /// The last request, which hands back the attempts that have not started.
+    pub(super) fn farewell(&mut self, report: AgentReport) -> HostRequest {
+        self.declined.extend(std::mem::take(&mut self.offers).into_keys().map(|id| (id, not_started(id))));
+        let mut request = self.request(report);
+        request.sync.wait = Span::ZERO;
+        request.instance.iter_mut().for_each(|instance| instance.is_stopping = true);
+        request
+    }
+
+    fn sync_request(&mut self, report: AgentReport) -> SyncRequest {
         let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
         let mut is_urgent = self.is_urgent || !self.declined.is_empty() || self.loans.has_news();
         let mut attempts: Vec<AttemptReport> = self.declined.iter().map(declined).collect();
@@ -128,14 +172,15 @@ impl Session {
             let is_stopping = self.stopping.contains(&id);
             attempts.push(AttemptReport { id, is_stopping, from, output, artifacts, end });
         }
-        let interval = u64::try_from(self.heartbeat_interval().as_millis()).unwrap_or(u64::MAX);
+        let interval = if self.instance.is_blocked() { CHECK_INTERVAL } else { Duration::MAX };
+        let interval = u64::try_from(self.heartbeat_interval().min(interval).as_millis()).unwrap_or(u64::MAX);
         let wait = if is_urgent { Span::ZERO } else { Span(interval) };
         SyncRequest {
             report,
             attempts,
             wait,
             loans: self.loan_reports(outcomes_max),
-            sent_at: self.loans.now(),
+            sent_at: self.loans.wall_time(),
         }
     }
 
@@ -151,11 +196,27 @@ impl Session {
         reports
     }
 
+    /// Applies what the response to a request that was sent at `sent` says about this instance.
+    pub(super) fn admit(&mut self, admission: Option<&Admission>, sent: Duration) -> Standing {
+        let Some(admission) = admission else { return Standing::Untracked };
+        if let Some(now) = admission.now {
+            self.loans.compare_time(now, self.supervisors.now().saturating_sub(sent));
+        }
+        self.instance.probe = admission.probe;
+        if admission.standing == Standing::Waiting {
+            self.is_urgent = true;
+            self.loans.pause();
+        }
+        admission.standing.clone()
+    }
+
     /// Applies the response to a request that was sent at `sent`. Returns `false` if an attempt could not be started
     /// yet, so that the node would respond again at once.
-    pub(super) fn apply(&mut self, response: SyncResponse, sent: Duration) -> bool {
+    pub(super) fn apply(&mut self, response: HostResponse, sent: Duration) -> bool {
+        let HostResponse { sync: response, admission, .. } = response;
         self.is_urgent = false;
-        let stored = self.loans.apply(response.loans, &response.attempts);
+        let has_cluster_time = admission.as_ref().is_some_and(|admission| admission.now.is_some());
+        let stored = self.loans.apply(response.loans, &response.attempts, has_cluster_time);
         let mut is_complete =
             stored.inspect_err(|error| tracing::error!(%error, "cannot write to the ledger")).is_ok();
         let unreported = self.loans.unreported_starts();
@@ -187,8 +248,19 @@ impl Session {
         }
         self.stopping.retain(|id| journal.contains(id));
         self.unreadable.retain(|id, _| journal.contains(id));
+        self.overdue.retain(|id| journal.contains(id));
+        self.offers.retain(|id, _| self.known.contains_key(id));
+        let admission = admission.filter(|admission| admission.standing == Standing::Current);
+        for id in admission.iter().flat_map(|admission| &admission.overdue) {
+            if journal.contains(id) && self.overdue.insert(*id) {
+                tracing::warn!(execution = %id.0, "killing an attempt that its supervisor has not ended at its timeout");
+                self.supervisors.kill(*id);
+            }
+        }
+        let accepted = admission.map(|admission| BTreeSet::from_iter(admission.accepted));
         for assignment in response.attempts {
-            is_complete &= self.follow(assignment, sent, &journal);
+            let is_accepted = accepted.as_ref().map(|accepted| accepted.contains(&assignment.id));
+            is_complete &= self.follow(assignment, is_accepted, sent, &journal);
         }
         is_complete
     }
@@ -202,7 +274,14 @@ impl Session {
         self.supervisors.attempts().iter().any(|local| local.end.is_none() && is_of_task(local.id))
     }
 
-    fn follow(&mut self, assignment: Assignment, sent: Duration, journal: &BTreeSet<AttemptId>) -> bool {
+    /// `is_accepted` is `None` if the cluster knows no acceptances.
+    fn follow(
+        &mut self,
+        assignment: Assignment,
+        is_accepted: Option<bool>,
+        sent: Duration,
+        journal: &BTreeSet<AttemptId>,
+    ) -> bool {
         let Assignment { id, is_bound, is_cancelled, is_lent, exclusive_task, order, .. } = assignment;
         let lost_after = Duration::from(assignment.lost_after);
         let deadline = sent + lost_after * if planted::has(Bug::LateKill) { 10 } else { 1 };
@@ -210,33 +289,45 @@ impl Session {
             if !is_bound {
                 self.supervisors.extend(id, deadline);
             }
-        } else if is_lent || is_cancelled {
-            self.declined.insert(id, if is_lent { AgentEnd::Lost } else { not_started(id) });
+            if is_cancelled && self.stopping.insert(id) {
+                self.supervisors.cancel(id);
+            }
             return true;
-        } else {
-            // The cluster granted it without knowing of a lent attempt.
-            if exclusive_task.is_some_and(|task| self.runs_task(task)) {
-                return false;
-            }
-            // An earlier attempt of the execution is still being killed.
-            if journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some() {
-                return false;
-            }
-            let Some(order) = order else { return true };
-            // The request was held for long, so the attempt would start with little time left.
-            if !is_bound && self.supervisors.now() + lost_after / 2 > deadline {
-                self.is_urgent = true;
-                return true;
-            }
-            if let Err(error) = self.supervisors.start(id, order, (!is_bound).then_some(deadline)) {
-                tracing::error!(execution = %id.0, %error, "cannot write an attempt to the journal");
-                return false;
-            }
         }
-        if is_cancelled && self.stopping.insert(id) {
-            self.supervisors.cancel(id);
+        let offer = self.offers.remove(&id).or(order.map(|order| Offer { order, is_accepting: false }));
+        if is_lent || (offer.is_none() && is_accepted == Some(true)) {
+            self.declined.insert(id, AgentEnd::Lost);
+            return true;
         }
-        true
+        if is_cancelled || (is_accepted.is_some() && self.instance.is_blocked()) {
+            self.declined.insert(id, not_started(id));
+            return true;
+        }
+        let Some(Offer { order, is_accepting }) = offer else { return true };
+        // The cluster granted it without knowing of a lent attempt, or an earlier attempt is still being killed.
+        if exclusive_task.is_some_and(|task| self.runs_task(task))
+            || journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some()
+        {
+            // It is accepted once, so that it is not withdrawn meanwhile.
+            self.offers
+                .extend(is_accepted.map(|is_accepted| (id, Offer { order, is_accepting: !is_accepted })));
+            return false;
+        }
+        // If the request was held for long, the attempt would start with little time left.
+        let is_late = !is_bound && self.supervisors.now() + lost_after / 2 > deadline;
+        if is_late || is_accepted.is_some_and(|is_accepted| !is_accepted || !is_accepting) {
+            self.offers.extend(is_accepted.map(|_| (id, Offer { order, is_accepting: true })));
+            self.is_urgent = true;
+            return true;
+        }
+        let Err(error) = self.supervisors.start(id, order, (!is_bound).then_some(deadline)) else {
+            return true;
+        };
+        tracing::error!(execution = %id.0, %error, "cannot write an attempt to the journal");
+        self.instance.note_failed_start(&error);
+        // An older cluster would grant it to this host again at once.
+        self.declined.extend(is_accepted.map(|_| (id, not_started(id))));
+        is_accepted.is_some()
     }
 }
 
@@ -268,123 +359,4 @@ fn declined((id, end): (&AttemptId, &AgentEnd)) -> AttemptReport {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io;
-
-    use escapement_domain::agent::borrowed::Borrowed;
-    use escapement_domain::agent::loan::{LentDecision, LentOccurrence};
-    use escapement_domain::agent::protocol::{Chunk, EncodedOrder, LoanAssignment, LoanTerms};
-    use escapement_domain::codec;
-    use escapement_domain::command::{Programs, WorkerCapabilities};
-    use escapement_domain::identifier::ExecutionId;
-    use futures::future::{BoxFuture, pending};
-
-    use super::*;
-    use crate::agent::{AgentDependencies, Cluster, Ledger, SyncError};
-    use crate::ports::{Clock, Entropy};
-
-    /// A host with many ended attempts, and the outcome of one lent occurrence.
-    struct BusyHost;
-
-    impl Supervisors for BusyHost {
-        fn now(&self) -> Duration {
-            Duration::ZERO
-        }
-        fn attempts(&self) -> Vec<LocalAttempt> {
-            let ended = |number| LocalAttempt {
-                id: (ExecutionId(number), 1),
-                spooled: Position::default(),
-                end: Some(AgentEnd::Lost),
-            };
-            (0..100).map(ended).collect()
-        }
-        fn start(&self, _: AttemptId, _: EncodedOrder, _: Option<Duration>) -> io::Result<()> {
-            Ok(())
-        }
-        fn extend(&self, _: AttemptId, _: Duration) {}
-        fn cancel(&self, _: AttemptId) {}
-        fn kill(&self, _: AttemptId) {}
-        fn forget(&self, _: AttemptId) {}
-        fn read(&self, _: AttemptId, _: Position, _: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
-            Ok(Default::default())
-        }
-        fn changed(&self) -> BoxFuture<'static, ()> {
-            Box::pin(pending())
-        }
-    }
-
-    impl Ledger for BusyHost {
-        fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
-            let (task, at) = (TaskId(1), Timestamp(1));
-            let occurrences = vec![LentOccurrence { at, token: 1 }];
-            let terms = LoanTerms {
-                occurrences,
-                following: None,
-                misfire: Default::default(),
-                jitter: Span::ZERO,
-                is_exclusive: false,
-                order: None,
-            };
-            let mut entry = Borrowed::empty(task, Timestamp(0));
-            entry.follow(LoanAssignment {
-                task,
-                loan: 1,
-                until: at,
-                first_pending: Some(at),
-                recalled_at: None,
-                terms: Some(terms),
-            });
-            entry.record(LentDecision::Missed, at);
-            vec![(task, Ok(codec::encode(&entry)))]
-        }
-        fn store(&self, _: TaskId, _: &[u8]) -> io::Result<()> {
-            Ok(())
-        }
-        fn remove(&self, _: TaskId) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    impl Cluster for BusyHost {
-        fn sync(&self, _: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
-            Box::pin(pending())
-        }
-    }
-
-    impl Clock for BusyHost {
-        fn now(&self) -> Timestamp {
-            Timestamp(1)
-        }
-        fn monotonic(&self) -> Duration {
-            Duration::ZERO
-        }
-    }
-
-    impl Entropy for BusyHost {
-        fn bits(&self) -> u128 {
-            0
-        }
-    }
-
-    #[test]
-    fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
-        let offers =
-            WorkerCapabilities { http: true, builtin: false, programs: Programs::Any, images: Vec::new() };
-        let (host, report) = (Arc::new(BusyHost), AgentReport { slots: 100, offers, facts: BTreeMap::new() });
-        let loans = Loans::load(&AgentDependencies {
-            cluster: host.clone(),
-            supervisors: host.clone(),
-            ledger: host.clone(),
-            clock: host.clone(),
-            entropy: host.clone(),
-            report: tokio::sync::watch::channel(report.clone()).1,
-        });
-        let mut session = Session::new(host.clone(), Arc::new(loans));
-        for (is_lent, outcomes) in [(false, 1), (true, 0)] {
-            let known =
-                Known { stored: Position::default(), lost_after: WAIT_MAX, exclusive_task: None, is_lent };
-            session.known = host.attempts().iter().map(|local| (local.id, known)).collect();
-            assert_eq!(session.request(report.clone()).loans[0].outcomes.len(), outcomes);
-        }
-    }
-}
+mod tests;

@@ -13,6 +13,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::state::Holder;
 use escapement_domain::identifier::{ExecutionId, Incarnation, TenantId};
+use escapement_domain::record::RecordHeader;
 use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::task::action::Action;
 use futures::stream;
@@ -466,7 +467,9 @@ impl StreamHandler<Applied> for DispatcherActor {
                 | Event::TaskLost { execution, .. }
                 | Event::TaskRetry { execution, .. }
                 | Event::TaskRequeued { execution, .. } => {
-                    self.attempts.drop_granted_before(*execution, record.header.sequence);
+                    let RecordHeader { tenant, sequence, .. } = record.header;
+                    let token = self.dependencies.machine.read(|replica| replica.token_at(tenant, sequence));
+                    self.attempts.drop_granted_before(*execution, token);
                 }
                 _ => {}
             }
@@ -492,7 +495,11 @@ impl Handler<AttemptEnded> for DispatcherActor {
         }
         let Some(running) = self.attempts.running.remove(&execution) else { return };
         self.attempts.record_end(execution, token);
-        self.outbox.push(running.result(execution, finished, self.dependencies.clock.now()));
+        let mut result = running.result(execution, finished, self.dependencies.clock.now());
+        if !result.artifacts.is_empty() {
+            result.drop_links_unless_known_in(self.dependencies.machine.read(|replica| replica.format()));
+        }
+        self.outbox.push(result);
         self.report(ctx);
         self.advance_drain(ctx);
     }

@@ -106,14 +106,14 @@ impl Attempts {
         self.ended.insert(execution, token);
     }
 
-    /// Kills and forgets an execution's attempt if it was granted before the record at `sequence`. A later
+    /// Kills and forgets an execution's attempt if its fencing token is below `end`. A later
     /// attempt may already be running, because attempts are started from the state, which is ahead of the
     /// records.
-    pub(super) fn drop_granted_before(&mut self, execution: ExecutionId, sequence: u64) {
-        if self.running.get(&execution).is_some_and(|running| running.token < sequence) {
+    pub(super) fn drop_granted_before(&mut self, execution: ExecutionId, end: u64) {
+        if self.running.get(&execution).is_some_and(|running| running.token < end) {
             self.running.remove(&execution);
         }
-        if self.ended.get(&execution).is_some_and(|token| *token < sequence) {
+        if self.ended.get(&execution).is_some_and(|token| *token < end) {
             self.ended.remove(&execution);
         }
     }

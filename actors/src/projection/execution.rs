@@ -434,12 +434,12 @@ impl ExecutionRow {
         let at = record.header.at;
         let sequence = record.header.sequence;
         match &record.event {
-            Event::TaskStarted { attempt, holder, .. } => {
+            Event::TaskStarted { attempt, holder, token_offset, .. } => {
                 if matches!(holder, Holder::Cluster { .. }) && self.workflow.is_none() {
                     self.workflow = Some(Box::new(WorkflowRow::new(*attempt, self.requested_by.clone())));
                 }
                 let at = holder.lent().map_or(at, |lent| lent.handled_at);
-                self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence), at);
+                self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence + token_offset), at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
             Event::Agent(event, _) => {

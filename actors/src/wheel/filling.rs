@@ -3,12 +3,17 @@
 
 use std::time::Duration;
 
+use escapement_domain::codec::Since;
+use escapement_domain::command::{Command, Origin, Request};
+use escapement_domain::notification::NotificationRequest;
 use escapement_domain::planted::{self, Bug};
+use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Task;
 use tokio::sync::{mpsc, watch};
 
 use super::WheelDependencies;
 use super::expiries::Expiries;
+use super::incidents::IncidentTimers;
 use super::pauses::Pauses;
 use super::timers::Timers;
 use crate::machine::Applied;
@@ -38,6 +43,10 @@ pub(super) async fn fill(
         let present = *leadership.borrow();
         present.leading && present.term == term
     };
+    while dependencies.machine.is_held() && leads() {
+        advance_notifications(&dependencies).await;
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
     while let Err(error) = dependencies.log.read_barrier().await {
         tracing::debug!(%error, "read barrier failed; the scheduler cannot start yet");
         if !leads() {
@@ -71,4 +80,18 @@ pub(super) async fn fill(
         timers.arm_waits(&execution, true);
     }
     Some(Filled { timers, pauses, expiries, records })
+}
+
+/// A cluster that is held fires nothing, but must send the notification that says so.
+async fn advance_notifications(dependencies: &WheelDependencies) {
+    let (machine, now) = (&dependencies.machine, dependencies.clock.now());
+    let notifications = machine.read(|replica| IncidentTimers::of(replica).due(replica, now));
+    if !notifications.is_empty()
+        && let Ok(stamp) = dependencies.clocks.stamp(machine.read(Replica::log_time))
+    {
+        let request = Request::Notification(NotificationRequest::Due { notifications, since: Since });
+        // The notifications stay due if this fails.
+        let _ =
+            dependencies.log.propose(Command { stamp, origin: Origin::Scheduler, request }.encode()).await;
+    }
 }

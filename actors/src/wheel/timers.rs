@@ -228,9 +228,10 @@ pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId,
         Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
             Some((*execution, true))
         }
-        Event::TaskRetry { execution, .. } | Event::TaskRequeued { execution, .. } => {
-            Some((*execution, false))
-        }
+        Event::TaskReleased { execution, .. } if execution.is_step() => Some((*execution, false)),
+        Event::TaskRetry { execution, .. }
+        | Event::TaskRequeued { execution, .. }
+        | Event::Agent(AgentEvent::Deferred { execution, .. }, _) => Some((*execution, false)),
         _ => None,
     }
 }

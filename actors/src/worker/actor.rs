@@ -125,7 +125,7 @@ impl LeaseActor {
         self.warned_of_format = false;
         let dependencies = self.dependencies.clone();
         let settled = async move {
-            while dependencies.log.read_barrier().await.is_err() {
+            while dependencies.machine.is_held() || dependencies.log.read_barrier().await.is_err() {
                 if !leads(&dependencies, term) {
                     return false;
                 }

@@ -7,15 +7,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_domain::agent::instance::{Acceptance, InstanceRequest, RESPONSE_TIMEOUT};
 use escapement_domain::agent::protocol::AttemptId;
 use escapement_domain::agent::{AgentId, AgentRequest};
+use escapement_domain::codec::Since;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 
 /// How long an agent is silent before it is offline.
 const OFFLINE_AFTER: Duration = Duration::from_secs(60);
-/// Added to a tenth of `lost_after`, for clock drift and for the time that a kill takes.
-const MARGIN: Duration = Duration::from_secs(2);
 /// The silence that counts towards an outage. Heartbeats are staggered, so agents that are cut off together do not
 /// reach [`OFFLINE_AFTER`] together.
 const OVERDUE_AFTER: Duration = Duration::from_secs(30);
@@ -32,7 +32,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 struct AttemptState {
     id: AttemptId,
-    lost_after: Duration,
+    silence_timeout: Duration,
+    is_offered: bool,
     outlasts_silence: bool,
     is_unreachable: bool,
 }
@@ -66,6 +67,7 @@ pub(super) struct Findings {
     online: Vec<(AgentId, bool)>,
     silent: Vec<AttemptId>,
     reached: Vec<AttemptId>,
+    unaccepted: Vec<AttemptId>,
     /// The numbers of overdue and of online agents, if an outage has just begun.
     pub(super) outage: Option<(usize, usize)>,
 }
@@ -75,8 +77,12 @@ impl Findings {
     pub(super) fn requests(&self) -> Vec<AgentRequest> {
         let online = self.online.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         let reached = self.reached.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
+        let unaccepted = self.unaccepted.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         online
             .map(|changes| AgentRequest::SetOnline(changes.to_vec()))
+            .chain(
+                unaccepted.map(|ids| AgentRequest::Instance(InstanceRequest::Withdraw(ids.to_vec()), Since)),
+            )
             .chain(silence_requests(&self.silent))
             .chain(reached.map(|ids| AgentRequest::SetContact { silent: Vec::new(), reached: ids.to_vec() }))
             .collect()
@@ -118,7 +124,8 @@ impl ContactTable {
                 let open = replica.execution(*execution)?;
                 Some(AttemptState {
                     id: (open.id, open.grant()?.token),
-                    lost_after: open.rules.contact_timeout().into(),
+                    silence_timeout: open.rules.silence_timeout().into(),
+                    is_offered: replica.acceptance(open) == Some(Acceptance::Offered),
                     outlasts_silence: replica.outlasts_silence(open),
                     is_unreachable: held.is_unreachable,
                 })
@@ -187,8 +194,11 @@ impl Contact {
         for attempt in attempts {
             let new = WatchedAttempt { first_seen: now, is_given_up: false };
             let mut watched = known.get(&attempt.id).copied().unwrap_or(new);
-            let allowed = attempt.lost_after + attempt.lost_after / 10 + MARGIN;
-            let is_silent = now >= self.silent_since.max(watched.first_seen) + allowed;
+            let allowed = attempt.silence_timeout;
+            if attempt.is_offered && now >= watched.first_seen + Duration::from(RESPONSE_TIMEOUT) {
+                findings.unaccepted.push(attempt.id);
+            }
+            let is_silent = !attempt.is_offered && now >= self.silent_since.max(watched.first_seen) + allowed;
             watched.is_given_up |= is_silent && !attempt.outlasts_silence;
             if watched.is_given_up || (is_silent && !attempt.is_unreachable) {
                 findings.silent.push(attempt.id);
@@ -210,7 +220,8 @@ mod tests {
     /// It is silent after 13 s.
     const UNBOUND: AttemptState = AttemptState {
         id: ID,
-        lost_after: Duration::from_secs(10),
+        silence_timeout: Duration::from_secs(13),
+        is_offered: false,
         outlasts_silence: false,
         is_unreachable: false,
     };
@@ -255,6 +266,18 @@ mod tests {
         assert_eq!(check_attempt(&mut table, UNBOUND, 19), Findings::default());
         assert_eq!(check_attempt(&mut table, UNBOUND, 31), Findings::default());
         assert_eq!(check_attempt(&mut table, UNBOUND, 32).silent, [ID]);
+    }
+
+    #[test]
+    fn an_offer_is_withdrawn_after_ten_seconds_despite_heartbeats_and_is_never_lost() {
+        let (mut table, offered) = (ContactTable::default(), AttemptState { is_offered: true, ..UNBOUND });
+        check_attempt(&mut table, offered, 0);
+        heartbeat(&mut table, 0, 8);
+        assert_eq!(check_attempt(&mut table, offered, 9), Findings::default());
+        for second in [10, 25] {
+            let withdrawn = Findings { unaccepted: vec![ID], ..Findings::default() };
+            assert_eq!(check_attempt(&mut table, offered, second), withdrawn);
+        }
     }
 
     #[test]

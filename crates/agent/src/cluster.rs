@@ -11,7 +11,10 @@ use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
-use escapement_domain::agent::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::{
+    HostRequest, HostResponse, MESSAGE_BYTES_MAX, SyncRequest, SyncResponse,
+};
 use escapement_domain::codec;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;
@@ -33,6 +36,8 @@ pub(crate) struct Nodes {
     client: Client,
     addresses: Vec<Url>,
     current: AtomicUsize,
+    /// The turn in which the node could not read a request with an instance. Its upgrade ends the turn.
+    older_node: AtomicUsize,
 }
 
 /// Why a request failed.
@@ -82,7 +87,7 @@ impl Nodes {
         let client = builder.build().map_err(|error| Failure::caused_by(&error))?;
         // Many agents have the same list, and should not all load its first node.
         let current = AtomicUsize::new(usize::from(SystemEntropy.bits() as u16));
-        Ok(Self { client, addresses, current })
+        Ok(Self { client, addresses, current, older_node: AtomicUsize::new(usize::MAX) })
     }
 
     /// Moves on to the next node, unless another request has done so since `turn`.
@@ -166,12 +171,37 @@ impl Drop for FailOverGuard<'_> {
 }
 
 impl HttpCluster {
-    async fn exchange(&self, request: SyncRequest) -> Result<SyncResponse, SyncError> {
+    async fn post(&self, body: Vec<u8>) -> Result<Response, RequestError> {
         let build = |client: &Client, url: Url| {
             let builder = client.post(url).bearer_auth(self.key.expose());
-            builder.header(CONTENT_TYPE, "application/octet-stream").body(codec::encode(&request))
+            builder.header(CONTENT_TYPE, "application/octet-stream").body(body)
         };
-        let response = self.nodes.send(&["sync"], build).await.map_err(|error| match error {
+        self.nodes.send(&["sync"], build).await
+    }
+
+    /// Sends a request in the newest form that the node of this turn reads.
+    async fn post_readable(&self, request: &HostRequest, turn: usize) -> Result<Response, RequestError> {
+        if self.nodes.older_node.load(Ordering::Relaxed) != turn {
+            match self.post(codec::encode(request)).await {
+                Err(RequestError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, reason })
+                    if reason.contains("format version") =>
+                {
+                    self.nodes.older_node.store(turn, Ordering::Relaxed);
+                }
+                sent => return sent,
+            }
+        }
+        let mut older = request.sync.clone();
+        for (end, _) in older.attempts.iter_mut().filter_map(|attempt| attempt.end.as_mut()) {
+            if let AgentEnd::Finished(result) = end {
+                result.artifacts.retain(|artifact| artifact.link.is_none());
+            }
+        }
+        self.post(codec::encode(&older)).await
+    }
+
+    async fn send(&self, request: &HostRequest, turn: usize) -> Result<HostResponse, SyncError> {
+        let response = self.post_readable(request, turn).await.map_err(|error| match error {
             RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason } => SyncError::Rejected(reason),
             other => SyncError::Unavailable(other.to_string()),
         })?;
@@ -183,12 +213,17 @@ impl HttpCluster {
 
 impl Cluster for HttpCluster {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        let response = self.exchange(request.into());
+        Box::pin(async move { Ok(response.await?.sync) })
+    }
+
+    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let this = self.clone();
         Box::pin(async move {
-            let at = Some(SystemClock.monotonic() + Duration::from(request.wait) + OVERDUE);
+            let at = Some(SystemClock.monotonic() + Duration::from(request.sync.wait) + OVERDUE);
             let turn = this.nodes.current.load(Ordering::Relaxed);
             let mut guard = FailOverGuard { nodes: &this.nodes, turn, at };
-            let response = this.exchange(request).await;
+            let response = this.send(&request, turn).await;
             guard.at = response.is_err().then_some(Duration::ZERO);
             response
         })

@@ -26,6 +26,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Deserialize)]
 struct Inputs {
     items: Vec<Input>,
+    /// Older nodes send none.
+    #[serde(default)]
+    links: std::collections::BTreeMap<String, String>,
 }
 
 #[derive(Deserialize)]
@@ -65,10 +68,18 @@ impl HttpCluster {
         let artifact = |(number, Input { path, executable, optional }): (usize, Input)| InputArtifact {
             path,
             executable,
+            link: None,
             is_optional: optional,
             content: self.clone().content(execution, number),
         };
-        Ok(list.items.into_iter().enumerate().map(artifact).collect())
+        let link = |(path, target)| InputArtifact {
+            path,
+            executable: false,
+            link: Some(target),
+            is_optional: false,
+            content: futures::stream::empty().boxed(),
+        };
+        Ok(list.items.into_iter().enumerate().map(artifact).chain(list.links.into_iter().map(link)).collect())
     }
 
     /// The node aborts the response unless the content matches the digest in the log.

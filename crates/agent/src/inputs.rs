@@ -32,6 +32,7 @@ pub type InputSource =
 struct Staged {
     path: String,
     executable: bool,
+    link: Option<String>,
     is_optional: bool,
     /// Why the content is unavailable.
     error: Option<String>,
@@ -46,10 +47,10 @@ pub(crate) async fn stage(source: InputSource, id: AttemptId, directory: PathBuf
     let list = match source(id).await {
         Ok(inputs) => {
             let mut list = Vec::new();
-            for InputArtifact { path, executable, is_optional, content } in inputs {
+            for InputArtifact { path, executable, link, is_optional, content } in inputs {
                 let copied = copy(content, &directory.join(list.len().to_string())).await;
                 let error = copied.err().map(|error| error.to_string());
-                list.push(Staged { path, executable, is_optional, error });
+                list.push(Staged { path, executable, link, is_optional, error });
             }
             Ok(list)
         }
@@ -114,12 +115,12 @@ fn staged_inputs(directory: &Path) -> Result<Vec<InputArtifact>, String> {
     let list = read().map_err(|error| {
         format!("the agent could not store the artifacts of earlier steps (see its log): {error}")
     })??;
-    let input = |(index, Staged { path, executable, is_optional, error }): (usize, Staged)| {
+    let input = |(index, Staged { path, executable, link, is_optional, error }): (usize, Staged)| {
         let content = match error {
             Some(error) => futures::stream::iter([Err(error)]).boxed(),
             None => content_of(directory.join(index.to_string())),
         };
-        InputArtifact { path, executable, is_optional, content }
+        InputArtifact { path, executable, link, is_optional, content }
     };
     Ok(list.into_iter().enumerate().map(input).collect())
 }
@@ -136,6 +137,7 @@ mod tests {
             let input = |content: Result<Bytes, String>| InputArtifact {
                 path: "build/a".into(),
                 executable: false,
+                link: None,
                 is_optional: false,
                 content: futures::stream::iter([content]).boxed(),
             };

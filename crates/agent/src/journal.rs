@@ -9,7 +9,7 @@
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,8 +26,13 @@ use super::process_identity::ProcessIdentity;
 pub(crate) const PRIVATE: u32 = 0o700;
 /// The mode of a directory that the users of programs pass through.
 pub const TRAVERSABLE: u32 = 0o711;
+/// The file that [`Journal::check`] writes and removes.
+const CHECK_FILE: &str = "check";
 /// The longest path of a socket; see unix(7).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// The free space that an attempt needs for its entry, its first output and its end.
+const FREE_BYTES_MIN: u64 = 256 * 1024;
 
 /// The journal of a host.
 #[derive(Debug)]
@@ -119,6 +124,31 @@ impl Journal {
         AttemptFiles { directory: self.attempts.join(&name), work: self.work.join(name) }
     }
 
+    /// The directory above the journal's own.
+    pub(crate) fn root(&self) -> &Path {
+        self.attempts.parent().unwrap_or(&self.attempts)
+    }
+
+    /// The device and the inode of the journal's directory, which a copy does not have.
+    pub(crate) fn inode(&self) -> io::Result<(u64, u64)> {
+        fs::metadata(&self.attempts).map(|metadata| (metadata.dev(), metadata.ino()))
+    }
+
+    /// Checks that there is space, and that a file can be written. It syncs nothing, so an idle disk stays idle.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let path = self.attempts.join(CHECK_FILE);
+        let written = fs::write(&path, b"check").and_then(|()| fs::remove_file(&path));
+        let checked = written.and_then(|()| {
+            let space = rustix::fs::statvfs(&self.attempts)?;
+            // Some file systems report no sizes, and root may use the reserved blocks.
+            let blocks = if rustix::process::geteuid().is_root() { space.f_bfree } else { space.f_bavail };
+            let is_full = space.f_blocks > 0 && blocks.saturating_mul(space.f_frsize) < FREE_BYTES_MIN;
+            if is_full { Err(io::Error::other("the disk is full")) } else { Ok(()) }
+        });
+        checked
+            .map_err(|error| io::Error::other(format!("cannot write to {}: {error}", self.root().display())))
+    }
+
     /// Lists the attempts with their supervisors, and removes directories without an entry.
     pub(crate) fn recover(&self) -> io::Result<Vec<(AttemptId, Supervision)>> {
         let mut found = Vec::new();
@@ -127,7 +157,9 @@ impl Journal {
             let parts = name.to_str().and_then(|name| name.split_once('.'));
             let id = parts.and_then(|(execution, token)| execution.parse().ok().zip(token.parse().ok()));
             let Some(id) = id else {
-                tracing::warn!(?name, "ignoring an unknown file in the journal of attempts");
+                if name != CHECK_FILE {
+                    tracing::warn!(?name, "ignoring an unknown file in the journal of attempts");
+                }
                 continue;
             };
             let files = self.files(id);

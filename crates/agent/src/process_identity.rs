@@ -3,6 +3,7 @@
 use std::io;
 
 use escapement_executor::procfs::ProcessStat;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 /// One process of one boot.
@@ -28,6 +29,14 @@ impl ProcessIdentity {
                     !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
                 }
             }
+    }
+
+    /// Kills the process, if it runs.
+    pub(crate) fn kill(&self, boot_id: &str) {
+        if let Some(pid) = Pid::from_raw(self.pid.cast_signed()).filter(|_| self.is_running(boot_id)) {
+            // It may have exited since.
+            let _ = kill_process(pid, Signal::KILL);
+        }
     }
 
     /// Whether a process remains in the session that this one led. A guardian stays there until it has killed all

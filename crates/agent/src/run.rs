@@ -157,10 +157,8 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     for (task, _) in ledger.load() {
         ledger.remove(task).map_err(|error| Failure::file("remove the loans in", &data, &error))?;
     }
-    Err(Failure::stopped(format!(
-        "the cluster rejects the agent `{name}`, which may have been revoked: {reason}"
-    ))
-    .advise(format!("to join again, delete {} and pass a new join token", data.join(KEY_FILE).display())))
+    Err(Failure::stopped(format!("the cluster rejects the agent `{name}`: {reason}"))
+        .advise(format!("to join again, delete {} and pass a new join token", data.join(KEY_FILE).display())))
 }
 
 /// The cluster accepts no result from a rejected agent, and may start its attempts elsewhere.

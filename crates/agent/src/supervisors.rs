@@ -17,11 +17,12 @@ use escapement_actors::agent::{LocalAttempt, Supervisors};
 use escapement_actors::ports::{AttemptFailure, Clock as _};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
+use escapement_domain::record::Hash;
 use escapement_executor::ProcessDefaults;
 use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, Fuse};
+use futures::future::{BoxFuture, Fuse, FusedFuture as _};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
@@ -30,7 +31,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use super::inputs::{InputSource, stage};
 use super::journal::{AttemptFiles, Journal, Supervision};
 use super::process_identity::ProcessIdentity;
-use super::settings::HostSettings;
+use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
 use super::supervisor::{Briefing, CANCEL, INPUTS, KILL, SUPERVISE_ATTEMPT, refused};
 
@@ -39,6 +40,8 @@ const EXIT_POLL_MIN: Duration = Duration::from_millis(2);
 const EXIT_POLL_MAX: Duration = Duration::from_millis(500);
 /// How long the processes of a killed attempt may take to disappear.
 const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a supervisor has to kill its attempt, before it is killed itself.
+const KILL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shortest time between two scans of a spool.
 const SCAN_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -101,7 +104,7 @@ impl DiskSupervisors {
             let mut delay = EXIT_POLL_MIN;
             while inner.is_supervised(&supervision, &files) {
                 // The connection closes just before the supervisor exits.
-                if let Err(error) = inner.exchange(id, &files, &mut outbox).await {
+                if let Err(error) = inner.exchange(id, &files, &supervision, &mut outbox).await {
                     tracing::debug!(execution = %id.0, %error, "the connection to a supervisor ended");
                 }
                 tokio::time::sleep(delay).await;
@@ -180,17 +183,29 @@ impl Inner {
         &self,
         id: AttemptId,
         files: &AttemptFiles,
+        supervision: &Supervision,
         outbox: &mut mpsc::UnboundedReceiver<u8>,
     ) -> io::Result<()> {
         let stream = files.connect()?;
         stream.set_nonblocking(true)?;
         let mut stream = UnixStream::from_std(stream)?;
         let mut staging = Fuse::<BoxFuture<'static, io::Result<()>>>::terminated();
+        let mut killing = Fuse::<BoxFuture<'static, ()>>::terminated();
         let mut received = [0; 512];
         self.refresh(id, None);
         loop {
             tokio::select! {
-                Some(message) = outbox.recv() => stream.write_u8(message).await?,
+                Some(message) = outbox.recv() => {
+                    if message == KILL && killing.is_terminated() {
+                        killing = tokio::time::sleep(KILL_TIMEOUT).boxed().fuse();
+                    }
+                    stream.write_u8(message).await?;
+                }
+                // Only the connection shows that the process is ours: a copied journal names those of its original.
+                () = &mut killing => if let Supervision::By(supervisor) = supervision {
+                    tracing::warn!(execution = %id.0, "killing a supervisor that does not respond");
+                    supervisor.kill(&self.boot_id);
+                },
                 staged = &mut staging => {
                     if let Err(error) = staged {
                         tracing::error!(execution = %id.0, %error, "cannot store the artifacts of earlier steps");
@@ -337,6 +352,23 @@ impl Supervisors for DiskSupervisors {
     fn changed(&self) -> BoxFuture<'static, ()> {
         let inner = self.0.clone();
         Box::pin(async move { inner.changed.notified().await })
+    }
+
+    fn check(&self) -> io::Result<()> {
+        self.0.journal.check()
+    }
+
+    fn lock(&self) -> Option<u64> {
+        let (device, inode) = self.0.journal.inode().ok()?;
+        let digest = Hash::of(format!("{} {device} {inode}", self.0.boot_id).as_bytes());
+        digest.0.first_chunk().copied().map(u64::from_le_bytes)
+    }
+
+    fn description(&self) -> String {
+        let (host, root) = (host_name().unwrap_or_default(), self.0.journal.root().display());
+        // Clones often have the same host name and path.
+        let boot = self.0.boot_id.split('-').next().unwrap_or_default();
+        format!("process {} on {host} (boot {boot}) in {root}", std::process::id())
     }
 }
 

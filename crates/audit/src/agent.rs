@@ -1,5 +1,6 @@
 //! Events of agents and join tokens as readable JSON. The digests of keys and tokens are never included.
 
+use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::agent::{AgentEvent, AgentReport};
 use escapement_domain::event::Event;
@@ -40,27 +41,61 @@ pub(crate) fn agent_data(event: &AgentEvent) -> Value {
             "agent": name,
             "node": node.0,
         }),
-        AgentEvent::Contact { task, execution, token, name, .. } => json!({
+        AgentEvent::Contact { task, execution, token, name, .. }
+        | AgentEvent::Acceptance { task, execution, token, name, .. } => json!({
             "task_id": task.to_string(),
             "execution_id": execution.to_string(),
             "fencing_token": token,
             "agent": name,
         }),
         AgentEvent::Loan(event) => loan_data(event),
+        AgentEvent::Instance { name, fact, .. } => {
+            let mut data = instance_data(fact);
+            data["agent"] = json!(name);
+            data
+        }
+        AgentEvent::Deferred { task, execution, until, .. } => {
+            json!({ "task_id": task.to_string(), "execution_id": execution.to_string(), "until": until.to_string() })
+        }
     }
+}
+
+fn instance_data(fact: &InstanceFact) -> Value {
+    match fact {
+        InstanceFact::Started(instance) => json!({ "instance": instance.as_ref().map(|it| &it.description) }),
+        InstanceFact::Obstacle(Some(obstacle)) => json!({ "reason": obstacle }),
+        InstanceFact::Duplicated(duplicate) => {
+            let starts = duplicate.lent_starts.iter().map(|it| {
+                json!({ "task_id": it.task.to_string(), "first": it.first.to_string(), "last": it.last.to_string(), "count": it.count })
+            });
+            json!({ "instance": duplicate.current, "refused": duplicate.refused.description, "lent_starts": Value::from_iter(starts) })
+        }
+        _ => json!({}),
+    }
+}
+
+/// Adds the offset of the fencing tokens that an event grants or lends, if it has one.
+pub(crate) fn with_token_offset(mut data: Value, offset: u64) -> Value {
+    if offset > 0 {
+        data["token_offset"] = json!(offset);
+    }
+    data
 }
 
 fn loan_data(event: &LoanEvent) -> Value {
     let task = event.task.to_string();
     match &event.fact {
-        LoanFact::Lent { host, instants, until, .. } => json!({
-            "task_id": task,
-            "host": host,
-            "first": instant(instants.first().copied()),
-            "last": instant(instants.last().copied()),
-            "count": instants.len(),
-            "until": until.to_string(),
-        }),
+        LoanFact::Lent { host, instants, until, token_offset, .. } => with_token_offset(
+            json!({
+                "task_id": task,
+                "host": host,
+                "first": instant(instants.first().copied()),
+                "last": instant(instants.last().copied()),
+                "count": instants.len(),
+                "until": until.to_string(),
+            }),
+            *token_offset,
+        ),
         LoanFact::Passed { first, last, count, next } => json!({
             "task_id": task,
             "first": first.to_string(),

@@ -102,6 +102,12 @@ pub(crate) fn event_data(event: &Event) -> Value {
 fn correcting_data(what: &CorrectionEvent) -> Value {
     match what {
         CorrectionEvent::Clock { from, to, .. } => json!({ "from": from.to_string(), "to": to.to_string() }),
+        CorrectionEvent::Restored { token_offset, has_files, .. } => {
+            json!({ "token_offset": token_offset, "has_files": has_files })
+        }
+        CorrectionEvent::Shard { shard, check, .. } => {
+            json!({ "shard": shard, "waiting": *check == escapement_domain::event::ShardCheck::Waiting })
+        }
         CorrectionEvent::Task { task, next, .. } => {
             json!({ "task_id": task.to_string(), "next_fire_at": instant(*next) })
         }
@@ -241,7 +247,9 @@ fn execution_data(event: &Event) -> Value {
 /// The execution-specific fields of an event, other than its IDs.
 fn lifecycle_data(event: &Event) -> Value {
     match event {
-        Event::TaskStarted { attempt, holder, .. } => started_data(*attempt, holder),
+        Event::TaskStarted { attempt, holder, token_offset, .. } => {
+            super::agent::with_token_offset(started_data(*attempt, holder), *token_offset)
+        }
         Event::TaskProgress { token, percent, message, .. } => {
             json!({ "fencing_token": token, "percent": percent, "message": message.as_deref() })
         }

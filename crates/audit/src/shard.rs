@@ -29,7 +29,12 @@ pub(crate) fn shard_data(event: &ShardEvent) -> Value {
         ShardFact::AttemptStopped(execution) => json!({ "execution_id": execution.to_string() }),
         ShardFact::StateReceived(part) => json!({ "bytes": part.open().ok().map(<[u8]>::len) }),
         ShardFact::TakenOver { from, digest } => json!({ "from": from, "state_digest": digest.to_string() }),
-        ShardFact::Confirmed | ShardFact::Completed | ShardFact::Finished | ShardFact::Resumed => json!({}),
+        ShardFact::Stalled(reason, _) => json!({ "reason": reason }),
+        ShardFact::Forced(_)
+        | ShardFact::Confirmed
+        | ShardFact::Completed
+        | ShardFact::Finished
+        | ShardFact::Resumed => json!({}),
     };
     data["tenant"] = json!(event.tenant);
     data["epoch"] = json!(event.epoch);

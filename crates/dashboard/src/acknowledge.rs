@@ -54,9 +54,13 @@ fn describe(task: &str, kind: Kind, count: u32) -> (String, String) {
         Kind::Overdue => ("missed its deadline, or is likely to", "The incident began".into()),
         Kind::Alert => ("raised an alert", "The incident began".into()),
         Kind::Unreachable(_) => ("is out of contact with its host", "The incident began".into()),
-        Kind::Breaker | Kind::Queue | Kind::Destination | Kind::Agent(_) => {
-            ("has a problem", "The incident began".into())
-        }
+        Kind::Breaker
+        | Kind::Queue
+        | Kind::Destination
+        | Kind::Agent(_)
+        | Kind::Duplicate(_)
+        | Kind::Blocked(_)
+        | Kind::Shard(_) => ("has a problem", "The incident began".into()),
     };
     (format!("{task} {problem}"), history)
 }

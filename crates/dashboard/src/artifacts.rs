@@ -45,7 +45,11 @@ impl FileLink {
             ),
             attempt: view.attempt,
             is_latest: view.is_latest,
-            size: size(view.artifact.bytes),
+            size: view
+                .artifact
+                .link
+                .as_ref()
+                .map_or_else(|| size(view.artifact.bytes), |target| format!("link to {target}")),
             sha256: view.artifact.sha256.to_string(),
         }
     }

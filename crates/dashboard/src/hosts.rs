@@ -5,7 +5,7 @@ pub(crate) mod detail;
 use askama::Template;
 use escapement_domain::agent::{Labels, is_node_host};
 use escapement_security::Permission;
-use escapement_service::agents::{AgentAttemptView, AgentView};
+use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
 
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
@@ -35,6 +35,7 @@ struct HostRow {
     name: String,
     condition: &'static str,
     is_offline: bool,
+    problems: Vec<AgentProblem>,
     /// When it went offline, if it is.
     offline_since: Option<DisplayTime>,
     /// Each label with the address of the hosts that have it.
@@ -108,6 +109,7 @@ impl HostRow {
         Self {
             name: view.name.to_string(),
             condition: condition(view),
+            problems: service.agent_service().problems(&visitor.caller, &view.name),
             is_offline: condition(view) == "offline",
             offline_since: (!agent.is_online).then(|| visitor.zone.relative(service.now(), agent.changed_at)),
             labels: pairs(&agent.labels).map(|label| (address(&label, None, 0), label)).collect(),

@@ -66,6 +66,9 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Queue => "Queue has no worker".into(),
         Kind::Destination => "Destination failing".into(),
         Kind::Agent(_) => "Agent offline".into(),
+        Kind::Duplicate(_) => "Agent started twice".into(),
+        Kind::Blocked(_) => "Agent cannot start work".into(),
+        Kind::Shard(_) => "Shard silent since a cold start".into(),
         Kind::Unreachable(_) => "Attempt out of contact".into(),
     }
 }
@@ -91,7 +94,9 @@ impl IncidentLine {
                 (Some(task), _) => format!("/tasks/{task}"),
                 (None, Kind::Alert) => "/alerts".into(),
                 (None, Kind::Breaker | Kind::Queue) => "/limits".into(),
-                (None, Kind::Agent(_)) if caller.may(Permission::ReadAgents).is_ok() => {
+                (None, Kind::Agent(_) | Kind::Duplicate(_) | Kind::Blocked(_))
+                    if caller.may(Permission::ReadAgents).is_ok() =>
+                {
                     format!("/hosts/{}", encoded(&incident.subject))
                 }
                 (None, _) => "/notifications".into(),

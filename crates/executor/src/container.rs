@@ -31,6 +31,8 @@ pub use rules::{ContainerRules, check_image, check_mount_path};
 
 /// Where a container finds the attempt's own files.
 pub const ATTEMPT_FILES: &str = "/run/escapement";
+/// Where a container writes the files that it keeps.
+const OUTPUT_DIRECTORY: &str = "/run/escapement/output";
 /// The longest `NAME=VALUE` that the engines read from a file of variables.
 const VARIABLE_BYTES_MAX: usize = 64 * 1024 - 2;
 /// The first and the longest delay between tries to remove a container.
@@ -90,7 +92,7 @@ impl ContainerHandle {
 /// A container that this host allows.
 pub(crate) struct Container<'a> {
     pub(crate) handle: ContainerHandle,
-    action: &'a ContainerAction,
+    pub(crate) action: &'a ContainerAction,
     /// The `--mount` options of the task's mounts.
     mounts: Vec<String>,
     user: Option<RunAs>,
@@ -125,13 +127,15 @@ impl<'a> Container<'a> {
     }
 
     /// Makes `launch` run this container. `own` holds the scheduler's variables.
-    pub(crate) fn configure(&self, launch: &mut Launch, own: BTreeMap<String, String>) -> io::Result<()> {
+    pub(crate) fn configure(&self, launch: &mut Launch, mut own: BTreeMap<String, String>) -> io::Result<()> {
         let ContainerAction { image, command, entrypoint, env, limits, pull, .. } = self.action;
         let pull = match pull {
             Pull::Missing => "missing",
             Pull::Always => "always",
             Pull::Never => "never",
         };
+        let keeps_files = launch.wanted.is_some();
+        own.extend(keeps_files.then(|| ("ESCAPEMENT_OUTPUT_DIR".to_owned(), OUTPUT_DIRECTORY.to_owned())));
         let mut args = vec![
             "run".to_owned(),
             "--rm".to_owned(),
@@ -152,7 +156,7 @@ impl<'a> Container<'a> {
         args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
         args.extend(self.mounts.iter().cloned());
-        args.extend(share_attempt_files(&launch.directory)?);
+        args.extend(share_attempt_files(&launch.directory, keeps_files)?);
         // Docker's option takes one word, so the others precede the command.
         args.extend(entrypoint.first().map(|program| format!("--entrypoint={program}")));
         args.push(image.clone());
@@ -191,7 +195,7 @@ fn limit_options(limits: &ProcessLimits) -> impl Iterator<Item = String> {
 /// Creates the files for the result and the failed items, and returns the options that mount them and the
 /// artifacts of earlier steps. The image chooses its user, so the files are open to all, and their directory
 /// keeps the host's users out.
-fn share_attempt_files(directory: &Path) -> io::Result<Vec<String>> {
+fn share_attempt_files(directory: &Path, keeps_files: bool) -> io::Result<Vec<String>> {
     std::fs::set_permissions(directory, Permissions::from_mode(0o700))?;
     let inside = Path::new(ATTEMPT_FILES);
     let option = |source: &Path, target: &Path, read_only| {
@@ -204,6 +208,11 @@ fn share_attempt_files(directory: &Path) -> io::Result<Vec<String>> {
     for file in [Launch::result, Launch::failed_items] {
         std::fs::File::create(file(directory))?.set_permissions(Permissions::from_mode(0o666))?;
         options.push(option(&file(directory), &file(inside), false)?);
+    }
+    if keeps_files {
+        let output = Launch::working_directory(directory);
+        std::fs::set_permissions(&output, Permissions::from_mode(0o777))?;
+        options.push(option(&output, Path::new(OUTPUT_DIRECTORY), false)?);
     }
     let artifacts = Launch::artifacts(directory);
     if artifacts.is_dir() {

@@ -23,6 +23,7 @@ mod descendants;
 mod events;
 mod group;
 mod guardian;
+mod links;
 mod memory;
 mod sandbox;
 mod server;

@@ -420,7 +420,11 @@ impl Core {
             node: id,
             slots,
             offers,
-            leader: Arc::new(WorkerGate { leader: Arc::new(leader.clone()), recovery: group.recovery() }),
+            leader: Arc::new(WorkerGate {
+                leader: Arc::new(leader.clone()),
+                machine: machine.clone(),
+                recovery: group.recovery(),
+            }),
             machine: machine.clone(),
             clock,
             entropy,

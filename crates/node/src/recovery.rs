@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
+use escapement_actors::machine::Machine;
 use escapement_actors::ports::Leader;
 use escapement_boxed::boxed;
 use escapement_domain::command::Report;
@@ -19,6 +20,7 @@ use super::repairs::{FileKind, Repair, Repairs};
 /// attempts.
 pub(crate) struct WorkerGate {
     pub(crate) leader: Arc<dyn Leader>,
+    pub(crate) machine: Arc<Machine>,
     pub(crate) recovery: watch::Receiver<Option<Recovery>>,
 }
 
@@ -35,7 +37,9 @@ impl Leader for WorkerGate {
         if self.recovery.borrow().is_some() {
             return Box::pin(ready(Err(SubmitError::NotLeader { leader: None })));
         }
-        self.leader.renew(renewal)
+        let (renewed, machine) = (self.leader.renew(renewal), self.machine.clone());
+        // A leader that renews leases has already checked the state.
+        Box::pin(async move { renewed.await.inspect(|_| machine.release()) })
     }
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>> {

@@ -60,6 +60,10 @@ pub struct Agent {
     pub joined_at: String,
     /// When it last went online or offline.
     pub changed_at: String,
+    /// Its problems, each with a description: `blocked` and `unresponsive`, which keep work from it, and `duplicated`.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub problems: BTreeMap<String, String>,
 }
 
 /// An attempt that an agent holds.
@@ -148,6 +152,7 @@ impl From<AgentView> for Agent {
             images: offers.images.iter().map(ToString::to_string).collect(),
             joined_at: agent.joined_at.to_string(),
             changed_at: agent.changed_at.to_string(),
+            problems: BTreeMap::new(),
         }
     }
 }

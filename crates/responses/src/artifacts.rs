@@ -31,6 +31,9 @@ pub struct Artifact {
     pub executable: bool,
     /// Whether it is a test report that matched the action's `junit`.
     pub junit: bool,
+    /// Its target, if it is a symbolic link. Its content is then empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<String>,
 }
 
 impl From<&ArtifactView> for Artifact {
@@ -46,6 +49,7 @@ impl From<&ArtifactView> for Artifact {
             sha256: view.artifact.sha256.to_string(),
             executable: view.artifact.executable,
             junit: view.artifact.junit,
+            link: view.artifact.link.as_deref().map(str::to_owned),
         }
     }
 }

@@ -94,7 +94,8 @@ pub struct Incident {
     /// `open` or `acknowledged`.
     #[schema(value_type = String, example = "open")]
     pub state: OpenEnum<IncidentState>,
-    /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent` or `unreachable`.
+    /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
+    /// `blocked` or `shard`.
     #[schema(value_type = String, example = "failure")]
     pub kind: OpenEnum<Kind>,
     /// The name of the task, alert rule, breaker target, queue, agent or notification.

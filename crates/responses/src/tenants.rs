@@ -73,6 +73,9 @@ pub struct TenantMove {
     /// What the move is waiting for, or why it was aborted.
     #[schema(required = true)]
     pub problem: Option<String>,
+    /// In the response to a request for a move: what may not work on the target.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl From<MoveReport> for TenantMove {
@@ -88,6 +91,7 @@ impl From<MoveReport> for TenantMove {
             copied_events: report.view.copied,
             attempts_on_source: report.view.attempts as u64,
             problem: report.view.problem,
+            warnings: Vec::new(),
         }
     }
 }

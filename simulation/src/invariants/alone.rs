@@ -53,7 +53,8 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 let under_way = |(other, open): (&ExecutionId, &OpenExecution)| {
                     other != execution && !open.held && !open.backfill
                 };
-                let excluded = model.filter(|model| model.rules.overlap != Overlap::Allow);
+                let excluded =
+                    model.filter(|model| model.rules.overlap != Overlap::Allow && !execution.is_step());
                 if excluded.is_some_and(|model| model.open.iter().any(under_way)) {
                     found.push(format!("execution {execution} of task {task} was released too early"));
                 }

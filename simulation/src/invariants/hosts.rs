@@ -1,6 +1,6 @@
 //! The invariants of executions on hosts, derived from the definitions, the records and the witness.
 //!
-//! *bound-kept*: only its host can end a bound attempt as lost. *host-once*: every host of a run has exactly one
+//! *bound-kept*: a bound attempt is lost only if its host no longer runs it. *host-once*: every host of a run has exactly one
 //! outcome in each round, unless it succeeded in an earlier one, and runs its own execution. *batches*: a host begins
 //! only when all earlier batches have ended. *failure-limit*: no host starts once the limit is reached, and none is
 //! stopped for it before.
@@ -52,6 +52,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let witnessed = evidence.attempts.iter().map(|it| ((it.execution, it.token), it)).collect();
     let mut model = HostModel { witnessed, ..HostModel::default() };
     evidence.records.iter().for_each(|record| model.read(record, evidence.committed_at(record)));
+    model.found.extend(super::independent::violations(evidence));
     model.found
 }
 
@@ -226,7 +227,7 @@ impl HostModel<'_> {
         };
         let seen = self.witnessed.get(&(execution, token)).map(|attempt| (attempt.how, attempt.ended));
         self.require(
-            seen.is_some_and(|(how, ended)| how == Ended::Died && ended <= at),
+            seen.is_none_or(|(how, ended)| how != Ended::Killed && ended <= at),
             "bound-kept",
             || format!("{execution} lost its bound attempt {token} at {at} ms, but its host saw {seen:?}"),
         );

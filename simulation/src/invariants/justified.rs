@@ -22,6 +22,7 @@ use escapement_domain::task::rules::Timing;
 use escapement_domain::task::trigger::AfterCondition;
 use escapement_domain::timestamp::{Span, Timestamp};
 
+use super::independent::has_independent_hosts;
 use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
 use super::task_model::{TaskModel, TaskModels};
@@ -198,7 +199,11 @@ impl ReasonChecker {
         let after = task.rules.after.as_deref();
         let waits_for = |condition| after.is_some_and(|after| after.condition == condition);
         let holds = match reason {
-            SkipReason::Overlap => overlap == Overlap::Skip && task.competing().next().is_some(),
+            SkipReason::Overlap => {
+                (overlap == Overlap::Skip
+                    || overlap == Overlap::QueueOne && has_independent_hosts(&task.definition))
+                    && task.competing().next().is_some()
+            }
             SkipReason::OverlapQueueFull => {
                 overlap == Overlap::QueueOne && task.competing().any(|rival| rival.held)
             }
@@ -254,6 +259,10 @@ fn check_hold(
 ) -> Result<(), String> {
     if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. }) {
         return ensure(!held, || "holds the execution of a backfill or timer".into());
+    }
+    if has_independent_hosts(&task.definition) {
+        // The invariant *independent* judges it.
+        return Ok(());
     }
     let is_step = matches!(occurrence, Occurrence::After { .. } | Occurrence::Joined { .. });
     let is_backfill = origins.is_backfill_step(occurrence);

@@ -21,6 +21,7 @@ mod fencing;
 mod fold;
 mod followed;
 pub(crate) mod hosts;
+pub(crate) mod independent;
 mod justified;
 mod late;
 mod linearizable;

@@ -84,6 +84,12 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
                 if witnessed_host(attempt.node).as_ref() == Some(name) && *at <= attempt.started => {}
             Some((Holder::Outside { .. }, at)) if attempt.node == EXTERNAL_NODE && *at <= attempt.started => {
             }
+            // A damaged ledger loses starts. The invariant *lent-outcome* requires that they are recorded as unknown.
+            None if lent_at.iter().any(|((_, lent), at)| *lent == token && *at <= attempt.started)
+                && evidence
+                    .host_outages
+                    .iter()
+                    .any(|it| it.is_damage && it.host == attempt.node && it.from >= attempt.started) => {}
             _ => found.push(format!("execution {execution} began under token {token} without a grant")),
         }
         let deleted = tasks.get(&execution).copied().flatten();

@@ -14,6 +14,7 @@ use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::rules::Rules;
 use escapement_domain::timestamp::Timestamp;
 
+use super::independent::has_independent_hosts;
 use super::run_origins::RunOrigins;
 
 /// An execution that has not ended.
@@ -162,6 +163,7 @@ impl TaskModel {
                 let alone = !backfill
                     && event.timer().is_none()
                     && event.lent().is_none()
+                    && !has_independent_hosts(&self.definition)
                     && self.rules.overlap != Overlap::Allow;
                 self.open.insert(
                     *execution,

@@ -8,7 +8,26 @@ use std::path::Path;
 use escapement_service::notifications::EVENTS;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
-const DESCRIPTIONS: [(&str, &str); 35] = [
+const DESCRIPTIONS: [(&str, &str); 51] = [
+    ("AgentBlocked", "An agent cannot start work, for example because its disk is full."),
+    ("AgentClaimed", "Another instance of an agent waits to replace the current one."),
+    ("AgentDuplicated", "A second instance of an agent was refused, because the first is alive."),
+    ("AgentResponded", "The current instance of an agent has shown that it is alive."),
+    ("AgentStarted", "A process became the current instance of an agent."),
+    ("AgentStopped", "The current instance of an agent was shut down."),
+    ("AgentUnblocked", "An agent can start work again."),
+    ("AgentUnique", "No second instance of an agent has appeared for five minutes."),
+    ("AgentUnresponsive", "An agent did not accept an attempt in time, and gets none until it responds."),
+    ("AttemptAccepted", "An agent is about to start an attempt, which is never sent again."),
+    ("AttemptOverdue", "An attempt has outlasted its timeout, and its host must kill it."),
+    ("ShardConfirmed", "A shard that was silent after this cluster's start has responded."),
+    ("ShardUnconfirmed", "A shard has not responded within 10 seconds of this cluster's start."),
+    ("TenantMoveContinued", "A move has sent the artifacts that it was waiting for."),
+    ("TenantMoveStalled", "A move waits for artifacts that an open run needs."),
+    (
+        "StateRestored",
+        "The cluster was restored, or the tenant imported. Later fencing tokens have the event's offset.",
+    ),
     ("AgentDrained", "An agent was drained: it only finishes its current attempts."),
     ("AgentOffline", "An agent's heartbeats stopped."),
     ("AgentOnline", "An offline agent is in contact again."),
@@ -40,7 +59,7 @@ const DESCRIPTIONS: [(&str, &str); 35] = [
     ),
     (
         "OccurrencesLent",
-        "Occurrences of a task with `offline` were lent to its host. The event's `seq` is their fencing token.",
+        "Occurrences of a task with `offline` were lent to its host. The event's `seq` plus its `token_offset` is their fencing token.",
     ),
     ("PoolDeleted", "A pool was deleted."),
     ("PoolPut", "A pool was created, or its capacity changed."),
@@ -96,8 +115,9 @@ fn variant<'a>(source: &'a str, enumeration: &str, name: &str) -> (String, &'a s
 
 /// The enum to whose `name` a match arm delegates.
 fn delegate(definition: &str) -> &str {
-    // The only struct variant that delegates is `SecurityEvent::Noted`.
-    let path = between(definition, "(", ")").unwrap_or("ActivityKind");
+    // The only struct variants that delegate are `AgentEvent::Instance` and `SecurityEvent::Noted`.
+    let of_struct = if identifier(definition) == "Instance" { "InstanceFact" } else { "ActivityKind" };
+    let path = between(definition, "(", ")").unwrap_or(of_struct);
     let path = path.split(',').next().unwrap_or(path);
     match path.rsplit("::").next().unwrap_or(path).trim_end_matches('>') {
         // These structs are named by their facts.

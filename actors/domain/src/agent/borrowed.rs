@@ -1,14 +1,16 @@
 //! A host's side of one [loan](super::loan). The agent stores it before it acts on a change.
 //!
-//! Invariant: no occurrence at or before `handled` ever starts, and `handled` never decreases.
+//! Invariant: no occurrence at or before `handled` ever starts, and `handled` decreases only when the host's clock was
+//! ahead. The occurrences that may have started by that clock never start again.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::loan::{LentDecision, LentOccurrence, LentOutcome};
+use super::instance::LentStarts;
+use super::loan::{CLOCK_ERROR_MAX, LentDecision, LentOccurrence, LentOutcome};
 use super::protocol::{AttemptId, EncodedOrder, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Order};
-use crate::codec;
+use crate::codec::{self, Since};
 use crate::execution::state::Occurrence;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::schedule::jitter_of;
@@ -35,6 +37,9 @@ pub struct Borrowed {
     outcomes: VecDeque<(LentOutcome, u64)>,
     /// The task's attempts that may be running here, lent or not.
     pub attempts: BTreeSet<AttemptId>,
+    /// The pending occurrences that may have started early, each with its decision and fencing token.
+    #[serde(with = "Since::<23>")]
+    early: BTreeMap<Timestamp, (LentDecision, u64)>,
 }
 
 /// The start of a lent occurrence.
@@ -64,6 +69,7 @@ impl Borrowed {
             pending: VecDeque::new(),
             outcomes: VecDeque::new(),
             attempts: BTreeSet::new(),
+            early: BTreeMap::new(),
         }
     }
 
@@ -73,7 +79,8 @@ impl Borrowed {
         let is_changed = self.loan != loan || self.recalled_at != recalled_at || terms.is_some();
         if self.loan != loan {
             let attempts = std::mem::take(&mut self.attempts);
-            *self = Self { loan, attempts, ..Self::empty(self.task, self.handled) };
+            let early = self.early.keys().map(|at| (*at, (LentDecision::Unknown, 0))).collect();
+            *self = Self { loan, attempts, early, ..Self::empty(self.task, self.handled) };
         }
         if let Some(terms) = terms {
             self.pending.extend(terms.occurrences.into_iter().filter(|it| it.at > self.until));
@@ -90,6 +97,23 @@ impl Borrowed {
         self.pending
             .retain(|it| is_open(it.at) && recalled_at.is_none_or(|recalled_at| it.at <= recalled_at));
         is_changed
+    }
+
+    /// Reopens the occurrences that the host has decided, but that are not due by the cluster's clock. Returns whether
+    /// there were any.
+    pub fn rewind(&mut self, now: Timestamp) -> bool {
+        let first = self.outcomes.partition_point(|(outcome, _)| outcome.at <= now.plus(CLOCK_ERROR_MAX));
+        let reopened = self.outcomes.split_off(first);
+        for (LentOutcome { at, decision, .. }, token) in reopened.iter().rev() {
+            if matches!(decision, LentDecision::Started | LentDecision::Unknown) {
+                self.early.insert(*at, (*decision, *token));
+            }
+            if self.recalled_at.is_none() {
+                self.pending.push_front(LentOccurrence { at: *at, token: *token });
+            }
+            self.handled = Timestamp(at.0 - 1);
+        }
+        !reopened.is_empty()
     }
 
     /// The report of the loan, with at most `outcomes_max` outcomes.
@@ -118,8 +142,22 @@ impl Borrowed {
 
     /// The attempts whose start the cluster has not acknowledged.
     pub fn unreported_starts(&self) -> impl Iterator<Item = AttemptId> {
-        let started = self.outcomes.iter().filter(|(outcome, _)| outcome.decision == LentDecision::Started);
-        started.map(|(outcome, token)| self.attempt(outcome.at, *token))
+        self.started().map(|(at, token)| self.attempt(at, token))
+    }
+
+    /// A summary of those starts, if there are any.
+    #[must_use]
+    pub fn lent_starts(&self) -> Option<LentStarts> {
+        let (first, last) = (self.started().next()?.0, self.started().last()?.0);
+        let count = u32::try_from(self.started().count()).unwrap_or(u32::MAX);
+        Some(LentStarts { task: self.task, first, last, count })
+    }
+
+    fn started(&self) -> impl Iterator<Item = (Timestamp, u64)> {
+        let decided = self.outcomes.iter().map(|(outcome, token)| (outcome.at, outcome.decision, *token));
+        let early = self.early.iter().map(|(at, (decision, token))| (*at, *decision, *token));
+        let started = decided.chain(early).filter(|(_, decision, _)| *decision == LentDecision::Started);
+        started.map(|(at, _, token)| (at, token))
     }
 
     /// When the next occurrence is due.
@@ -134,7 +172,9 @@ impl Borrowed {
         let at = self.pending.front().filter(|_| self.next_due().is_some_and(|due| due <= now))?.at;
         let following = self.pending.get(1).map(|it| it.at).or(self.following);
         let late = now.since(at.plus(self.jitter));
-        Some(if at <= self.handled {
+        Some(if let Some((decision, _)) = self.early.get(&at) {
+            *decision
+        } else if at <= self.handled {
             LentDecision::Unknown
         } else if self.order.is_none() || !self.misfire.runs_lent(late, following.is_none_or(|it| it > now)) {
             LentDecision::Missed
@@ -150,7 +190,9 @@ impl Borrowed {
         let LentOccurrence { at, token } = self.pending.pop_front()?;
         self.handled = self.handled.max(at);
         self.outcomes.push_back((LentOutcome { at, handled_at: now, decision }, token));
-        let template = self.order.as_ref().filter(|_| decision == LentDecision::Started)?;
+        let has_started = self.early.contains_key(&at);
+        self.early.retain(|early, _| *early > at);
+        let template = self.order.as_ref().filter(|_| decision == LentDecision::Started && !has_started)?;
         let id = self.attempt(at, token);
         // The supervisor fails an order of a newer release with the reason.
         let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("an order", &template.0).map_or_else(
@@ -237,6 +279,18 @@ mod tests {
         let decided = decide_due(&mut borrowed, Timestamp(2 * HOUR + HOUR / 2), false);
         assert_eq!(decided, [LentDecision::Missed, LentDecision::Started]);
         assert_eq!(decide_due(&mut borrowed, hour(3), true), [LentDecision::Overlap]);
+    }
+
+    #[test]
+    fn occurrences_that_were_decided_early_are_due_again_and_none_starts_twice() {
+        let mut borrowed = borrowed();
+        let decided = decide_due(&mut borrowed, hour(2), false);
+        assert_eq!(decided, [LentDecision::Missed, LentDecision::Started]);
+        assert!(borrowed.rewind(hour(0)) && !borrowed.has_outcomes());
+        assert_eq!(decide_due(&mut borrowed, hour(1), false), [LentDecision::Started]);
+        assert_eq!(borrowed.decide(hour(2), false), Some(LentDecision::Started));
+        assert!(borrowed.record(LentDecision::Started, hour(2)).is_none());
+        assert_eq!(borrowed.unreported_starts().count(), 2);
     }
 
     #[test]

@@ -20,14 +20,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::AgentId;
+use crate::codec::Since;
 use crate::identifier::TaskId;
 use crate::task::rules::Rules;
-use crate::timestamp::Timestamp;
+use crate::timestamp::{Span, Timestamp};
+
+/// How far a host's clock may differ from the cluster's. Beyond that, nothing is lent and no outcome is settled early.
+pub const CLOCK_ERROR_MAX: Span = Span::seconds(30);
 
 /// An open loan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loan {
-    /// The sequence of the record that opened it.
+    /// The fencing token of the record that opened it.
     pub id: u64,
     /// The version of the lent definition.
     pub task_version: u32,
@@ -53,7 +57,7 @@ pub struct Loan {
 pub struct LentOccurrence {
     /// Its instant.
     pub at: Timestamp,
-    /// The fencing token of its attempt: the sequence of the record that lent it.
+    /// The fencing token of its attempt: that of the record that lent it.
     pub token: u64,
 }
 
@@ -136,6 +140,13 @@ pub enum LoanChange {
         /// Where the schedule continues.
         resumption: Resumption,
     },
+    /// Recalls it, because its host has decided occurrences that are not due.
+    Recall {
+        /// The loan's identifier.
+        loan: u64,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 /// The instants to lend, as the proposer computed them.
@@ -178,7 +189,7 @@ pub struct LoanEvent {
 /// What happened to a loan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoanFact {
-    /// It was opened or extended. The record's sequence is the fencing token of these occurrences.
+    /// It was opened or extended. The record's sequence plus `token_offset` is the fencing token of these occurrences.
     Lent {
         /// The host.
         host: Arc<str>,
@@ -188,6 +199,9 @@ pub enum LoanFact {
         until: Timestamp,
         /// The first occurrence after that.
         following: Option<Timestamp>,
+        /// 0 unless the tenant was restored or imported.
+        #[serde(with = "Since::<23>")]
+        token_offset: u64,
     },
     /// Instants passed that the cluster does not fire. This is no outcome: the host's reports bring those.
     Passed {

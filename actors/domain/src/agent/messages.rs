@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::instance::{InstanceFact, InstanceRequest};
 use super::loan::{LoanEvent, LoanRequest};
 use super::{AgentId, AgentReport, JoinToken, Labels};
 use crate::codec::Since;
 use crate::command::AttemptResult;
 use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::record::Hash;
+use crate::timestamp::Timestamp;
 
 /// A request that concerns agents. Those without an [`AgentId`], a node or an attempt apply to the client's tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +92,8 @@ pub enum AgentRequest {
     },
     /// Changes a loan.
     Loan(LoanRequest),
+    /// Concerns the instances of an agent.
+    Instance(InstanceRequest, Since<23>),
 }
 
 /// News about one attempt, from the node that its agent is connected to.
@@ -205,6 +209,41 @@ pub enum AgentEvent {
     },
     /// A loan changed.
     Loan(LoanEvent),
+    /// The instances of an agent changed.
+    Instance {
+        /// The agent.
+        name: Arc<str>,
+        /// The change.
+        fact: InstanceFact,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// An agent accepted an attempt, or must kill it for its timeout.
+    Acceptance {
+        /// The task.
+        task: TaskId,
+        /// The execution.
+        execution: ExecutionId,
+        /// The fencing token of the attempt.
+        token: u64,
+        /// The agent.
+        name: Arc<str>,
+        /// Whether it must kill it.
+        is_overdue: bool,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// An execution waits, because an attempt from before a restore or an import may still run on a host.
+    Deferred {
+        /// The task.
+        task: TaskId,
+        /// The execution.
+        execution: ExecutionId,
+        /// When that attempt's supervisor has killed it.
+        until: Timestamp,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl AgentEvent {
@@ -226,6 +265,10 @@ impl AgentEvent {
             Self::Contact { is_reachable: true, .. } => "AttemptReachable",
             Self::Contact { .. } => "AttemptUnreachable",
             Self::Loan(event) => event.fact.name(),
+            Self::Instance { fact, .. } => fact.name(),
+            Self::Acceptance { is_overdue: true, .. } => "AttemptOverdue",
+            Self::Acceptance { .. } => "AttemptAccepted",
+            Self::Deferred { .. } => "AttemptDeferred",
         }
     }
 
@@ -242,9 +285,10 @@ impl AgentEvent {
     #[must_use]
     pub fn attempt(&self) -> Option<(TaskId, ExecutionId)> {
         match self {
-            Self::OutputStored { task, execution, .. } | Self::Contact { task, execution, .. } => {
-                Some((*task, *execution))
-            }
+            Self::OutputStored { task, execution, .. }
+            | Self::Contact { task, execution, .. }
+            | Self::Acceptance { task, execution, .. }
+            | Self::Deferred { task, execution, .. } => Some((*task, *execution)),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@
 
 pub mod borrowed;
 mod hosts;
+pub mod instance;
 pub mod loan;
 mod messages;
 pub mod protocol;

@@ -11,8 +11,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::instance::{InstanceReport, Standing};
 use super::loan::{LentOccurrence, LentOutcome};
 use super::{AgentEnd, AgentReport};
+use crate::codec::Since;
 use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::task::action::Action;
 use crate::task::definition::Misfire;
@@ -28,6 +30,70 @@ pub const WAIT_MAX: Span = Span::seconds(20);
 
 /// An attempt: its execution and its fencing token.
 pub type AttemptId = (ExecutionId, u64);
+
+/// A request as it is sent. Without `instance`, its encoding is that of the [`SyncRequest`], which older nodes read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostRequest {
+    /// The part that every release has.
+    pub sync: SyncRequest,
+    /// The sender.
+    #[serde(with = "Since::<23>")]
+    pub instance: Option<InstanceReport>,
+    /// The attempts whose orders it has, and that it starts if the response lists them as accepted.
+    #[serde(with = "Since::<23>")]
+    pub accepts: Vec<AttemptId>,
+    /// The attempts that are still running, each with whether the agent knows that it is overdue.
+    #[serde(with = "Since::<23>")]
+    pub running: Vec<(AttemptId, bool)>,
+}
+
+impl From<SyncRequest> for HostRequest {
+    fn from(sync: SyncRequest) -> Self {
+        Self { sync, instance: None, accepts: Vec::new(), running: Vec::new() }
+    }
+}
+
+/// A response as it is sent. Without `admission`, its encoding is that of the [`SyncResponse`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostResponse {
+    /// The part that every release has. It is empty for an instance that waits or is refused.
+    pub sync: SyncResponse,
+    /// Present if the request named its instance.
+    #[serde(with = "Since::<23>")]
+    pub admission: Option<Admission>,
+}
+
+impl From<SyncResponse> for HostResponse {
+    fn from(sync: SyncResponse) -> Self {
+        Self { sync, admission: None }
+    }
+}
+
+/// The part of a response that concerns an instance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Admission {
+    /// Its standing.
+    pub standing: Standing,
+    /// The probe that it must repeat.
+    pub probe: u64,
+    /// The time on the node's clock, if that is known to be right.
+    pub now: Option<Timestamp>,
+    /// The attempts that are accepted. They get no order, so one that the instance does not know is lost.
+    pub accepted: Vec<AttemptId>,
+    /// Those of them that it must kill for their timeout.
+    pub overdue: Vec<AttemptId>,
+}
+
+impl Admission {
+    /// An admission without attempts.
+    #[must_use]
+    pub fn new(standing: Standing, probe: u64, now: Option<Timestamp>) -> Self {
+        Self { standing, probe, now, accepted: Vec::new(), overdue: Vec::new() }
+    }
+}
 
 /// An agent's heartbeat, with everything that it has to report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -72,3 +72,11 @@ pub struct LeaseEnd {
     /// Whether the attempt timed out. Otherwise its lease expired.
     pub timed_out: bool,
 }
+
+impl AttemptResult {
+    /// Removes the symbolic links from its artifacts if a format cannot hold them. They have no content.
+    pub fn drop_links_unless_known_in(&mut self, format: u8) {
+        self.artifacts
+            .retain(|artifact| artifact.link.is_none() || format >= crate::execution::artifact::LINKS_SINCE);
+    }
+}

@@ -1,4 +1,6 @@
-//! Events that correct a clock that ran ahead.
+//! Events that set the state back: after a clock ran ahead, or by a restore.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,36 @@ pub enum CorrectionEvent {
         /// The format version that added this variant.
         since: Since<10>,
     },
+    /// The cluster was restored from a backup, or the tenant was imported. Later fencing tokens have an offset.
+    Restored {
+        /// The offset.
+        token_offset: u64,
+        /// Whether the output and artifacts of earlier attempts came along.
+        has_files: bool,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// A cluster that has started does not know yet which tenants have moved to a shard, or has learned it.
+    Shard {
+        /// That shard.
+        shard: Arc<str>,
+        /// The result.
+        check: ShardCheck,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+}
+
+/// The result of comparing a cluster that has started with another shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ShardCheck {
+    /// The shard has responded.
+    Confirmed,
+    /// It has not, and the cluster runs its tenants anyway.
+    Running,
+    /// It has not, and the cluster runs nothing.
+    Waiting,
 }
 
 impl CorrectionEvent {
@@ -37,13 +69,16 @@ impl CorrectionEvent {
         match self {
             Self::Clock { .. } => "ClockCorrected",
             Self::Task { .. } => "TaskSetBack",
+            Self::Restored { .. } => "StateRestored",
+            Self::Shard { check: ShardCheck::Confirmed, .. } => "ShardConfirmed",
+            Self::Shard { .. } => "ShardUnconfirmed",
         }
     }
 
     /// The task that it is about.
     pub(super) fn task(&self) -> Option<TaskId> {
         match self {
-            Self::Clock { .. } => None,
+            Self::Clock { .. } | Self::Restored { .. } | Self::Shard { .. } => None,
             Self::Task { task, .. } => Some(*task),
         }
     }

@@ -152,7 +152,7 @@ pub enum Event {
         /// The instant that follows.
         next: Option<Timestamp>,
     },
-    /// An attempt was granted to a worker; [`Holder::token`] gives its fencing token.
+    /// An attempt was granted to a worker; its fencing token is the record's sequence plus `token_offset`.
     TaskStarted {
         /// The task.
         task: TaskId,
@@ -162,6 +162,9 @@ pub enum Event {
         attempt: u32,
         /// The worker that holds it.
         holder: Holder,
+        /// Added to the record's sequence. It is 0 unless the tenant was restored or imported.
+        #[serde(with = "Since::<23>")]
+        token_offset: u64,
     },
     /// An attempt failed and will be retried.
     TaskRetry {

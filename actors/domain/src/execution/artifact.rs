@@ -6,11 +6,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 use crate::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
 use crate::record::Hash;
 
 /// Upper bound on the encoded size of an artifact, without the text of its path.
 const FIXED_BYTES: usize = 48;
+/// The format version from which artifacts can be symbolic links.
+pub const LINKS_SINCE: u8 = 23;
 
 /// One file of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,13 +28,28 @@ pub struct Artifact {
     pub executable: bool,
     /// Whether it matched the action's `junit`, and so is a test report.
     pub junit: bool,
+    /// Its target, if it is a symbolic link; see [`link_destination`]. A link has no content.
+    #[serde(with = "Since::<23>")]
+    pub link: Option<Arc<str>>,
 }
 
 impl Artifact {
     /// A file that is neither executable nor a test report.
     #[must_use]
     pub fn new(path: &str, bytes: u64, sha256: Hash) -> Self {
-        Self { path: path.into(), bytes, sha256, executable: false, junit: false }
+        Self { path: path.into(), bytes, sha256, executable: false, junit: false, link: None }
+    }
+
+    /// A symbolic link.
+    #[must_use]
+    pub fn link(path: &str, target: &str) -> Self {
+        Self { link: Some(target.into()), ..Self::new(path, 0, Hash::of(b"")) }
+    }
+
+    /// The digest that an approval covers: that of a file's content, or of a link's target after `link:`.
+    #[must_use]
+    pub fn covered_digest(&self) -> Hash {
+        self.link.as_ref().map_or(self.sha256, |target| Hash::of_all(&[b"link:", target.as_bytes()]))
     }
 }
 
@@ -44,6 +62,23 @@ pub fn is_path(path: &str) -> bool {
         && path.split('/').all(|component| !matches!(component, "" | "." | ".."))
 }
 
+/// The path to which a link at `path` points, unless its target is absolute or may leave the artifacts. `..` is allowed
+/// only at the start: after a name, which may be a link too, it could lead anywhere.
+#[must_use]
+pub fn link_destination(path: &str, target: &str) -> Option<String> {
+    if target.is_empty() || target.starts_with('/') || target.len() > ARTIFACT_PATH_BYTES_MAX {
+        return None;
+    }
+    let mut components: Vec<&str> = path.split('/').collect();
+    components.pop();
+    let mut rest = target.split('/').filter(|component| !matches!(*component, "" | ".")).peekable();
+    while rest.next_if_eq(&"..").is_some() {
+        components.pop()?;
+    }
+    components.extend(rest);
+    Some(components.join("/")).filter(|destination| destination.is_empty() || is_path(destination))
+}
+
 /// Upper bound on the encoded size of the entry for `path`.
 #[must_use]
 pub fn entry_bytes(path: &str) -> usize {
@@ -53,7 +88,10 @@ pub fn entry_bytes(path: &str) -> usize {
 /// Upper bound on the encoded size of a list.
 #[must_use]
 pub fn list_bytes(artifacts: &[Artifact]) -> usize {
-    artifacts.iter().map(|artifact| entry_bytes(&artifact.path)).sum()
+    artifacts
+        .iter()
+        .map(|artifact| entry_bytes(&artifact.path) + artifact.link.as_deref().map_or(0, entry_bytes))
+        .sum()
 }
 
 /// Whether a list is small enough to be reported with an attempt's result.
@@ -74,6 +112,14 @@ mod tests {
         }
         for path in ["", "/a", "a/", "a//b", "./a", "a/../b", "..", "a\nb", &"x".repeat(1_025)] {
             assert!(!is_path(path), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_link_cannot_leave_the_artifacts() {
+        assert_eq!(link_destination("a/b/c", "./../d/"), Some("a/d".into()));
+        for target in ["", "/a", "../..", "d/../..", "d/..", "a\nb"] {
+            assert_eq!(link_destination("a/b", target), None, "{target}");
         }
     }
 

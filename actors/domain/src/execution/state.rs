@@ -240,6 +240,12 @@ impl Execution {
         }
     }
 
+    /// Its host, if it is a step's execution on one of several hosts.
+    #[must_use]
+    pub fn host(&self) -> Option<&Arc<str>> {
+        self.binding.as_ref()?.host.as_ref()
+    }
+
     /// The agent that holds its running attempt.
     #[must_use]
     pub fn agent(&self) -> Option<AgentId> {
@@ -285,7 +291,7 @@ pub enum Stage {
 pub struct Grant {
     /// The worker that holds it.
     pub holder: Holder,
-    /// The fencing token: the sequence of the event that granted or lent it.
+    /// The fencing token: the sequence of the event that granted or lent it, plus that event's offset.
     pub token: u64,
     /// When it was granted.
     pub since: Timestamp,
@@ -351,7 +357,7 @@ impl Holder {
         }
     }
 
-    /// The fencing token of its attempt, given the sequence of the `TaskStarted` record.
+    /// The fencing token of its attempt, given the sequence of the `TaskStarted` record plus its `token_offset`.
     #[must_use]
     pub fn token(&self, sequence: u64) -> u64 {
         self.lent().map_or(sequence, |lent| lent.token)

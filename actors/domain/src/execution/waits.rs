@@ -30,6 +30,8 @@ impl Execution {
         let attempts = self.attempts;
         let (retry, queued) = match self.stage {
             Stage::Retrying { until } => (Some(until), false),
+            // It waits for an earlier execution, not for its host.
+            Stage::Held if self.host().is_some() => (None, false),
             Stage::Held | Stage::Queued => (None, true),
             Stage::Running(_) | Stage::RunningSteps { .. } => (None, false),
         };

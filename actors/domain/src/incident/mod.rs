@@ -56,6 +56,12 @@ pub enum Kind {
     Agent(Since<20>),
     /// An attempt that is bound to its host is out of contact.
     Unreachable(Since<20>),
+    /// A second instance of an agent was refused.
+    Duplicate(Since<23>),
+    /// An agent cannot start work.
+    Blocked(Since<23>),
+    /// The cluster fires without knowing which tenants have moved to a shard.
+    Shard(Since<23>),
 }
 
 words!(Kind {
@@ -69,6 +75,9 @@ words!(Kind {
     "destination" => Destination,
     "agent" => Agent(Since),
     "unreachable" => Unreachable(Since),
+    "duplicate" => Duplicate(Since),
+    "blocked" => Blocked(Since),
+    "shard" => Shard(Since),
 });
 
 impl Kind {

@@ -12,7 +12,7 @@ use crate::command::Request::{self, JoinWorker};
 use crate::command::{Client, Command, ExecutionSelection, Origin};
 use crate::event::{CorrectionEvent, Event};
 use crate::execution::state::{Execution, Holder, Occurrence};
-use crate::identifier::{TaskId, TenantId};
+use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
@@ -217,6 +217,19 @@ impl<'a> ApplyContext<'a> {
         self.records.push(record);
     }
 
+    /// Records that an attempt is granted under the next fencing token.
+    pub(super) fn record_attempt(
+        &mut self,
+        tenant: TenantId,
+        task: TaskId,
+        execution: ExecutionId,
+        attempt: u32,
+        holder: Holder,
+    ) {
+        let token_offset = self.replica.token_offset(tenant);
+        self.record(tenant, Event::TaskStarted { task, execution, attempt, holder, token_offset });
+    }
+
     /// Records the events of an occurrence, and deducts them from the budget if its task is metered.
     pub(super) fn record_start(
         &mut self,
@@ -400,6 +413,7 @@ impl<'a> ApplyContext<'a> {
             Request::Hook(request, _) => self.hook(request),
             Request::Timer(request, _) => self.timer(request),
             Request::Shard(request, _) => self.shard(request),
+            Request::CheckShard { shard, check, .. } => Ok(self.check_shard(shard, *check)),
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
@@ -470,7 +484,7 @@ impl<'a> ApplyContext<'a> {
             let tenant = open.tenant;
             let task = open.task;
             let holder = Holder::Node { node, incarnation };
-            self.record(tenant, Event::TaskStarted { task, execution, attempt, holder });
+            self.record_attempt(tenant, task, execution, attempt, holder);
         }
     }
 }

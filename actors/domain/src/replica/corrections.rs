@@ -80,6 +80,10 @@ impl Replica {
                 self.logged = *to;
                 self.rewind_instants(*to, from.since(*to));
             }
+            CorrectionEvent::Restored { token_offset, has_files, .. } => {
+                self.evolve_restore(record, *token_offset, *has_files)
+            }
+            CorrectionEvent::Shard { shard, check, .. } => self.restores.note_check(shard, *check),
             CorrectionEvent::Task { slot, next, .. } => {
                 self.revisions += 1;
                 let revision = self.revisions;
@@ -112,6 +116,8 @@ impl Replica {
         self.bulks.values_mut().for_each(|bulk| bulk.staged_at = back(bulk.staged_at));
         self.queue.set_back(to, by);
         self.notifications.rewind(&back);
+        self.agents.rewind(&back);
+        self.restores.rewind(&back);
         self.deadlines.set_back(to, by);
         self.monitors.set_back(to, by);
         self.window.set_back(back);

@@ -114,6 +114,7 @@ impl Replica {
         debug_assert_eq!(number.0 as usize, self.tenants.len());
         self.tenants.push(Tenant { name: name.clone(), head: ChainHead::default() });
         self.tenant_numbers.insert(name.clone(), number);
+        self.restores.add_tenant(number);
     }
 
     /// Records the position of the last event in a task's stream.
@@ -342,10 +343,13 @@ impl Replica {
                     open.queued_at = at;
                 });
             }
-            Event::TaskStarted { execution, holder, .. } => {
+            Event::TaskStarted { execution, holder, token_offset, .. } => {
                 let since = holder.lent().map_or(at, |lent| lent.handled_at);
-                let grant =
-                    Grant { holder: holder.clone(), token: holder.token(record.header.sequence), since };
+                let grant = Grant {
+                    holder: holder.clone(),
+                    token: holder.token(record.header.sequence + token_offset),
+                    since,
+                };
                 self.move_to(&record.event, *execution, Stage::Running(grant), |open| open.attempts += 1);
             }
             Event::TaskRetry { execution, until, ended, .. } => {
@@ -361,7 +365,12 @@ impl Replica {
             }
             Event::TaskRequeued { execution, cause, .. } => self.evolve_requeue(record, *execution, *cause),
             Event::TaskReleased { execution, .. } => {
-                self.move_to(&record.event, *execution, Stage::Queued, |_| {})
+                self.move_to(&record.event, *execution, Stage::Queued, |open| {
+                    // Its wait for the host begins now.
+                    if open.host().is_some() {
+                        open.queued_at = at;
+                    }
+                });
             }
             Event::TaskPriorityChanged { execution, priority, .. } => {
                 let stage = self.executions.get(execution).map(|open| open.stage.clone());

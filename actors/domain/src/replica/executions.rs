@@ -156,10 +156,12 @@ impl ApplyContext<'_> {
     /// If the execution has ended, starts the work that waited for it: the next execution of its task, or the
     /// next instant of its backfill.
     pub(super) fn continue_after(&mut self, ended: &Execution) {
-        if ended.id.is_step() || self.replica.executions.contains_key(&ended.id) {
+        if self.replica.executions.contains_key(&ended.id) {
             return;
         }
-        self.as_scheduler(|step| step.release_waiting(ended));
+        self.as_scheduler(|step| {
+            if ended.id.is_step() { step.release_on_host(ended) } else { step.release_waiting(ended) }
+        });
     }
 
     fn release_waiting(&mut self, ended: &Execution) {

@@ -80,7 +80,7 @@ impl ApplyContext<'_> {
             let Some(open) = self.replica.executions.get(&execution) else { break };
             let task = open.task;
             let attempt = open.attempts.saturating_add(1);
-            self.record(self.tenant, Event::TaskStarted { task, execution, attempt, holder: holder.clone() });
+            self.record_attempt(self.tenant, task, execution, attempt, holder.clone());
             let granted = self.replica.executions.get(&execution).and_then(|open| open.grant());
             let Some(grant) = granted else { break };
             leased.push((execution, grant.token));
@@ -100,7 +100,7 @@ impl ApplyContext<'_> {
         let task = open.task;
         let attempt = open.attempts.saturating_add(1);
         let holder = Holder::Outside { worker: claim.worker.clone(), lease: claim.lease };
-        self.record(self.tenant, Event::TaskStarted { task, execution: id, attempt, holder });
+        self.record_attempt(self.tenant, task, id, attempt, holder);
         let grant = self.replica.executions.get(&id).and_then(|open| open.grant());
         Ok(Accepted::Leased(grant.map(|grant| (id, grant.token)).into_iter().collect()))
     }

@@ -14,14 +14,14 @@
 //! | --- | --- |
 //! | `apply`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
 //! | `placement/`, `limits`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
-//! | `agents/` | the registry of agents, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
+//! | `agents/` | the registry of agents, their instances, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
 //! | `window` | cached responses for repeated commands |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
 //! | `calendars`, `backfills`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
 //! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
-//! | `snapshot`, `restoring`, `tenants` | snapshots, settling a state that was restored from a backup, and deleting a tenant |
+//! | `snapshot`, `restoring`, `fencing`, `tenants` | snapshots, settling a state that was restored from a backup, its fencing tokens, and deleting a tenant |
 
 pub mod agents;
 pub mod alerts;
@@ -40,6 +40,7 @@ pub mod deadlines;
 mod evolve;
 mod executions;
 mod expiry;
+pub mod fencing;
 pub mod hooks;
 mod incidents;
 mod index;
@@ -164,6 +165,7 @@ pub struct Replica {
     hooks: hooks::Hooks,
     timers: timers::Timers,
     agents: agents::Agents,
+    restores: fencing::Restores,
     alerts: Alerts,
     monitors: Monitors,
     /// The configuration that each node reported.
@@ -226,6 +228,7 @@ impl Default for Replica {
             hooks: hooks::Hooks::default(),
             timers: timers::Timers::default(),
             agents: agents::Agents::default(),
+            restores: fencing::Restores::default(),
             alerts: Alerts::default(),
             monitors: Monitors::default(),
             settings: BTreeMap::new(),

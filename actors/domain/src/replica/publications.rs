@@ -307,7 +307,13 @@ impl ApplyContext<'_> {
             let filter =
                 task.rules.listens.as_ref().map_or(0, |listens| listens.cost(publication.payload.size()));
             self.charge(JSON_BYTE_COST * filter);
-            let decided = task_rules::match_event(task, &self.replica.executions, event, at, &payload);
+            let decided = task_rules::match_event(
+                &self.with_host_overlap(task),
+                &self.replica.executions,
+                event,
+                at,
+                &payload,
+            );
             let decided = self.skip_if_blocked(task, decided, task.next);
             dispatched.met += u32::from(!decided.is_empty());
             for decision in decided {

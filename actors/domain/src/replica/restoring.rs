@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::apply::ApplyContext;
+use super::fencing::TOKEN_OFFSET_SINCE;
 use super::placement::Condition;
 use crate::activity::Activity;
 use crate::event::{Distribution, Event, RequeueCause};
@@ -45,6 +46,24 @@ impl Replica {
                 step.relocate(request, shard, *left_in);
             }
         }
+        records
+    }
+
+    /// Raises the fencing tokens as the entry at `index`, and returns the records. It first adopts the format that this
+    /// needs, unless `format_max` is older. `has_files` says that output and artifacts are restored too.
+    pub fn begin_restore(
+        &mut self,
+        index: u64,
+        stamp: Stamp,
+        format_max: u8,
+        has_files: bool,
+    ) -> Vec<Record> {
+        let mut records = Vec::new();
+        let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
+        if format_max >= TOKEN_OFFSET_SINCE {
+            step.adopt_format(TOKEN_OFFSET_SINCE);
+        }
+        step.record_restore(TenantId::CLUSTER, has_files);
         records
     }
 

@@ -21,6 +21,7 @@ use super::calendars::{Calendars, CalendarsSnapshot};
 use super::chains::{self, Chains, WorkflowRun, Workflows};
 use super::corrections::Corrections;
 use super::deadlines::{Deadlines, DeadlinesSnapshot};
+use super::fencing::Restores;
 use super::hooks::Hooks;
 use super::index::Index;
 use super::interning::Interned;
@@ -81,6 +82,7 @@ pub struct Snapshot {
     hooks: Hooks,
     timers: BTreeMap<TaskKey, Arc<PendingTimers>>,
     agents: Agents,
+    restores: Restores,
     alerts: Alerts,
     monitors: Monitors,
     settings: BTreeMap<NodeId, Settings>,
@@ -147,6 +149,8 @@ struct Header {
     /// Whether the parts about shards follow those with timers.
     #[serde(with = "Since::<22>")]
     has_shards: bool,
+    #[serde(with = "Since::<23>")]
+    restores: Restores,
 }
 
 /// Why a snapshot cannot be restored.
@@ -193,6 +197,7 @@ impl Replica {
             hooks: self.hooks.clone(),
             timers: self.timers.pending.clone(),
             agents: self.agents.clone(),
+            restores: self.restores.clone(),
             alerts: self.alerts.clone(),
             monitors: self.monitors.clone(),
             settings: self.settings.clone(),
@@ -276,6 +281,7 @@ impl Replica {
             timers,
             alerts,
             agents: header.agents,
+            restores: header.restores,
             monitors: header.monitors,
             settings: header.settings,
             node_lease: header.node_lease,
@@ -363,6 +369,7 @@ impl Snapshot {
                 .map(|pending| pending.count().div_ceil(TIMERS_PER_PART) as u64)
                 .sum(),
             agents: self.agents.clone(),
+            restores: self.restores.clone(),
             has_alerts: self.alerts != Alerts::default(),
             monitors: self.monitors.clone(),
             quotas: self.quotas.clone(),

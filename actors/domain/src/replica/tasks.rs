@@ -174,7 +174,8 @@ impl ApplyContext<'_> {
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let occurrence = Occurrence::Manual(command);
         let execution = ExecutionId::of(task, occurrence, self.at);
-        let mut events = task_rules::run(current, &self.replica.executions, occurrence, self.at)?;
+        let mut events =
+            task_rules::run(&self.with_host_overlap(current), &self.replica.executions, occurrence, self.at)?;
         for event in &mut events {
             if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = event {
                 let given =
@@ -193,7 +194,9 @@ impl ApplyContext<'_> {
         for item in items {
             let decided = self.affordable_task(item.slot).map(|task| {
                 let revision = self.replica.revision(task);
-                let fire = |open: &OpenExecutions| task_rules::fire(task, revision, open, item, self.at);
+                let fire = |open: &OpenExecutions| {
+                    task_rules::fire(&self.with_host_overlap(task), revision, open, item, self.at)
+                };
                 (task.tenant, self.decide_occurrence(task, item.next, fire))
             });
             self.record_occurrence(item.slot, decided, &mut settled);
@@ -218,7 +221,7 @@ impl ApplyContext<'_> {
         let mut settled = Settled::default();
         for (slot, at) in items {
             let decided = self.affordable_task(*slot).map(|task| {
-                let fire = |open: &OpenExecutions| decide(task, open, *at, self.at);
+                let fire = |open: &OpenExecutions| decide(&self.with_host_overlap(task), open, *at, self.at);
                 (task.tenant, self.decide_occurrence(task, task.next, fire))
             });
             self.record_occurrence(*slot, decided, &mut settled);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, RelayedEnd};
+use crate::codec::Since;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{ChainHead, Hash};
 use crate::task::sealed::Sealed;
@@ -24,7 +25,7 @@ pub struct ShardEvent {
     pub fact: ShardFact,
 }
 
-/// What happened. The variants from `HandedOver` on are in the tenant's hash chain.
+/// What happened. The variants from `HandedOver` to `Resumed` are in the tenant's hash chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ShardFact {
     /// A new tenant was assigned to this other shard.
@@ -99,6 +100,10 @@ pub enum ShardFact {
     TakenBack(Arc<str>),
     /// The suspension after an import ended.
     Resumed,
+    /// The move waits for artifacts that an open run needs, for this reason, or no longer does.
+    Stalled(Option<Arc<str>>, Since<23>),
+    /// The move continues without such artifacts.
+    Forced(Since<23>),
 }
 
 impl ShardFact {
@@ -127,6 +132,9 @@ impl ShardFact {
             Self::TakenOver { from: None, .. } => "TenantImported",
             Self::TakenBack(_) => "TenantTakenBack",
             Self::Resumed => "TenantResumed",
+            Self::Stalled(Some(_), _) => "TenantMoveStalled",
+            Self::Stalled(None, _) => "TenantMoveContinued",
+            Self::Forced(_) => "TenantMoveForced",
         }
     }
 }

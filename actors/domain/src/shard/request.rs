@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{PART_BYTES, RECORDS_PER_COMMAND_MAX};
+use crate::codec::Since;
 use crate::command::AttemptResult;
 use crate::identifier::ExecutionId;
 use crate::record::{ChainHead, Hash, Record, RecordHeader};
@@ -93,6 +94,10 @@ pub enum ShardStep {
         /// The epoch in which this cluster handed the tenant over, according to its history; 0 if it never did.
         left_in: u64,
     },
+    /// Source: artifacts that an open run needs cannot be sent for this reason, or have been sent.
+    Stall(Option<Arc<str>>, Since<23>),
+    /// Source: continues without such artifacts.
+    Force(Since<23>),
 }
 
 impl ShardStep {
@@ -211,6 +216,6 @@ pub enum ShardRejection {
 
 impl From<ShardRejection> for crate::response::Rejection {
     fn from(rejection: ShardRejection) -> Self {
-        Self::Shard(rejection, crate::codec::Since)
+        Self::Shard(rejection, Since)
     }
 }

@@ -18,6 +18,12 @@ pub struct Residency {
     pub place: Place,
     /// Why it was aborted or refused.
     pub failure: Option<MoveFailure>,
+    /// Why the source cannot send artifacts that an open run needs.
+    #[serde(with = "crate::codec::Since::<23>")]
+    pub stall: Option<Arc<str>>,
+    /// Whether it continues without such artifacts.
+    #[serde(with = "crate::codec::Since::<23>")]
+    pub is_forced: bool,
 }
 
 impl Residency {

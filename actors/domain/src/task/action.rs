@@ -177,6 +177,9 @@ pub struct ContainerAction {
     /// The time between SIGTERM and SIGKILL, if not the default.
     #[serde(with = "Since::<23>")]
     pub kill_grace: Option<Span>,
+    /// Glob patterns, relative to `ESCAPEMENT_OUTPUT_DIR`, of the files to keep when the container ends.
+    #[serde(with = "Since::<23>")]
+    pub artifacts: Vec<String>,
 }
 
 /// A path of the host inside a container.

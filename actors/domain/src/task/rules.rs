@@ -256,6 +256,14 @@ impl Rules {
         self.lost_after.unwrap_or(agent::LOST_AFTER)
     }
 
+    /// How long after its last contact an attempt has certainly been killed. The margin is for clock drift, and for the
+    /// time that a kill takes.
+    #[must_use]
+    pub fn silence_timeout(&self) -> Span {
+        let lost_after = self.contact_timeout().0;
+        Span(lost_after.saturating_add(lost_after / 10 + Span::seconds(2).0))
+    }
+
     /// These rules for one of the matching hosts. It must still have the labels when its turn comes.
     #[must_use]
     pub fn bound_to(&self, host: &Arc<str>) -> Self {

@@ -95,6 +95,14 @@ impl Matrix {
         }
     }
 
+    /// The item of a host, in a matrix of hosts that are sorted by name.
+    pub(crate) fn position_of_host(&self, host: &str) -> Option<u32> {
+        let names = &self.0.first()?.1;
+        let found =
+            names.binary_search_by(|name| name.text().unwrap_or_default().trim_matches('"').cmp(host));
+        u32::try_from(found.ok()?).ok()
+    }
+
     /// The number of items.
     #[must_use]
     pub fn items(&self) -> u32 {

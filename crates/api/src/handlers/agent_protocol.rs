@@ -3,16 +3,17 @@
 //! Invariant: an agent's key is refused with 401 only if an up-to-date state does not know it, because the agent
 //! then stops for good.
 
+use std::collections::BTreeMap;
+
 use actix_web::http::header::ContentType;
 use actix_web::web::Data;
 use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_domain::agent::AgentRejection;
-use escapement_domain::agent::protocol::{MESSAGE_BYTES_MAX, SyncRequest};
+use escapement_domain::agent::protocol::{HostRequest, MESSAGE_BYTES_MAX};
 use escapement_domain::codec;
 use escapement_domain::response::Rejection;
 use escapement_executor::InputArtifact;
 use escapement_formats::json::ValidationError;
-use escapement_responses::List;
 use escapement_security::TokenError;
 use escapement_security::agent_credentials::AgentKey;
 use escapement_service::ServiceError;
@@ -51,6 +52,18 @@ pub(crate) struct AgentInput {
     executable: bool,
     /// Whether the program starts without it if it is unavailable.
     optional: bool,
+}
+
+/// The artifacts of earlier steps.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AgentInputs {
+    /// The files.
+    items: Vec<AgentInput>,
+    /// Always null.
+    #[schema(required = true)]
+    next_cursor: Option<String>,
+    /// The targets of the symbolic links, by path.
+    links: BTreeMap<String, String>,
 }
 
 /// Identifies the agent of a request, before its body is read. Agents are exempt from `requests_per_second`.
@@ -120,13 +133,13 @@ pub(crate) async fn join(
 )]
 pub(crate) async fn sync(request: HttpRequest, shared: Data<Shared>, body: Content) -> HandlerResult {
     let agent = agent_of(&request)?;
-    let decoded = codec::decode::<SyncRequest, MESSAGE_BYTES_MAX>("agent's request", body.bytes());
+    let decoded = codec::decode::<HostRequest, MESSAGE_BYTES_MAX>("agent's request", body.bytes());
     // The request may be held for long.
     drop(body);
     let message = decoded.map_err(|error| {
         Problem::invalid(vec![ValidationError { pointer: String::new(), detail: error.to_string() }])
     })?;
-    match shared.service.agent_service().sync_as(&agent, message).await {
+    match shared.service.agent_service().exchange_as(&agent, message).await {
         Ok(response) => {
             Ok(HttpResponse::Ok().content_type(ContentType::octet_stream()).body(codec::encode(&response)))
         }
@@ -148,7 +161,7 @@ async fn inputs_of(report: &Report, request: &HttpRequest) -> Result<Vec<InputAr
     get, path = "/api/agent/inputs/{id}", operation_id = "list_agent_inputs", tag = "agents",
     params(ExecutionInPath),
     responses(
-        (status = 200, description = "All inputs", body = List<AgentInput>),
+        (status = 200, description = "All inputs", body = AgentInputs),
         (status = 404, description = "The agent does not hold the execution"),
     )
 )]
@@ -158,8 +171,10 @@ pub(crate) async fn list_inputs(report: Report, request: HttpRequest) -> Handler
         executable: input.executable,
         optional: input.is_optional,
     };
-    let items: Vec<AgentInput> = inputs_of(&report, &request).await?.into_iter().map(describe).collect();
-    Ok(HttpResponse::Ok().json(List::whole(items)))
+    let inputs = inputs_of(&report, &request).await?;
+    let links = inputs.iter().filter_map(|input| Some((input.path.clone(), input.link.clone()?))).collect();
+    let items = inputs.into_iter().filter(|input| input.link.is_none()).map(describe).collect();
+    Ok(HttpResponse::Ok().json(AgentInputs { items, next_cursor: None, links }))
 }
 
 /// Downloads an input of an attempt. It requires the key of the agent that holds the attempt. If the content does not

@@ -12,6 +12,7 @@ use escapement_actors::machine::Machine;
 use escapement_actors::pieces::PieceWriter;
 use escapement_actors::ports::Entropy;
 use escapement_actors::projection::{PruneGuard, pack};
+use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
 use escapement_domain::replica::snapshot::Snapshot;
@@ -19,6 +20,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
 use escapement_store::ENCRYPTED_SINCE;
 
+use super::attempt_files::FileSource;
 use super::format::{Kind, Writer};
 use super::manifest::Manifest;
 
@@ -38,6 +40,7 @@ pub struct Contents {
     hold: PruneGuard,
     /// The encryption key, and its wrapped form that is stored in the backup.
     key: Option<(DataKeys, WrappedKeys)>,
+    files: Option<FileSource>,
 }
 
 impl std::fmt::Debug for Contents {
@@ -68,7 +71,7 @@ impl Contents {
         // These never change, so a later state has the same.
         let numbers = (0..).map(TenantId).take(state.tenants().len());
         let arrived_after = machine.read(|later| numbers.map(|tenant| later.chain_begin(tenant)).collect());
-        Self { manifest, state, arrived_after, events, hold, key: None }
+        Self { manifest, state, arrived_after, events, hold, key: None, files: None }
     }
 
     /// Encrypts the backup with a fresh key, wrapped by the master key. It stays unencrypted without a master
@@ -84,6 +87,12 @@ impl Contents {
         Self { key, ..self }
     }
 
+    /// Includes the output and artifacts of attempts.
+    #[must_use]
+    pub fn with_files(self, files: FileSource) -> Self {
+        Self { files: Some(files), ..self }
+    }
+
     /// The manifest.
     #[must_use]
     pub fn manifest(&self) -> &Manifest {
@@ -95,13 +104,14 @@ impl Contents {
     /// # Errors
     /// Those of the writer, or when the events cannot be read.
     pub fn write_to(self, to: &mut dyn Write) -> io::Result<()> {
-        let Self { manifest, state, arrived_after, events, hold, key } = self;
+        let Self { manifest, state, arrived_after, events, hold, key, files } = self;
         let mut writer = Writer::begin(to)?;
         writer.section(Kind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
         if let Some((keys, wrapped)) = key {
             writer.encrypt(keys, &wrapped)?;
         }
         let chains: Vec<ChainHead> = state.tenants().iter().map(|tenant| tenant.head).collect();
+        let tenants = (0..).map(TenantId).take(chains.len());
         let mut pieces = PieceWriter::new(PIECE_BYTES, |piece: &[u8]| writer.section(Kind::State, &[piece]));
         state.write_to(&mut pieces)?;
         pieces.finish()?;
@@ -116,6 +126,13 @@ impl Contents {
             let pruned = hold.base().map(|base| base.header().chain(tenant).0);
             let begin = pruned.filter(|pruned| pruned.sequence > 0).unwrap_or(arrived_after);
             write_chain(&mut writer, tenant, begin, head, &events)?;
+        }
+        if let Some(files) = files {
+            drop(hold);
+            writer.section(Kind::HasFiles, &[])?;
+            for tenant in tenants {
+                files(tenant, &mut |file| writer.section(Kind::File, &[&codec::encode(&file)]))?;
+            }
         }
         writer.section(Kind::End, &[])
     }

@@ -25,7 +25,7 @@ const VERSION: u8 = 1;
 /// Unknown kinds from this value on may be skipped.
 const OPTIONAL: u8 = 128;
 /// Maximum content size of a section; a single record can be large.
-const CONTENT_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(super) const CONTENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes of a section before its content: kind and length.
 const HEAD: usize = 5;
@@ -48,13 +48,26 @@ pub enum Kind {
     Base = 5,
     /// The key that encrypts the following sections, wrapped by the master key.
     Key = 6,
+    /// Empty; the backup has the output and artifacts of attempts.
+    HasFiles = OPTIONAL,
+    /// A file of an attempt, or a part of one.
+    File = OPTIONAL + 1,
 }
 
 /// Size of an event block's header: its tenant, and the sequence of its first record.
 pub(super) const EVENTS_HEAD: usize = 12;
 
 impl Kind {
-    const ALL: [Self; 6] = [Self::Manifest, Self::State, Self::Events, Self::End, Self::Base, Self::Key];
+    const ALL: [Self; 8] = [
+        Self::Manifest,
+        Self::State,
+        Self::Events,
+        Self::End,
+        Self::Base,
+        Self::Key,
+        Self::HasFiles,
+        Self::File,
+    ];
 
     /// The encryption context of this kind of section.
     pub(super) fn context(self) -> [u8; 1] {
@@ -241,7 +254,7 @@ mod tests {
     #[test]
     fn an_unknown_section_is_skipped_only_if_optional() {
         let next = |kind| Reader::begin(&with(kind)[..]).expect("a beginning").section();
-        assert_eq!(next(OPTIONAL).expect("skipped").kind, Kind::End);
+        assert_eq!(next(u8::MAX).expect("skipped").kind, Kind::End);
         assert!(matches!(next(OPTIONAL - 1), Err(BackupError::UnknownSection { kind: 127 })));
     }
 }

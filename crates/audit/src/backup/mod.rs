@@ -6,6 +6,7 @@
 //! Does not contain: captured output, which stays on the nodes that have it, or token keys, which belong to
 //! the configuration.
 
+mod attempt_files;
 mod contents;
 mod file;
 pub mod format;
@@ -16,11 +17,13 @@ mod restoration;
 mod rotation;
 mod stopped;
 
+pub use attempt_files::{AttemptFile, FileSink, FileSource};
 pub use contents::{Contents, Events};
 pub use file::NewFile;
 pub use frozen_state::FrozenState;
 pub use manifest::Manifest;
 pub use reading::{Backup, BackupError, Verified, VerifiedChain};
 pub use restoration::{RestoreError, RestoreOptions, RestoreTarget, Restored, restore, restore_shard};
+pub use restoration::{RestoreExtras, restore_with};
 pub use rotation::Rotation;
 pub use stopped::{Rescued, rescue};

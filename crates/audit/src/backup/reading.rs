@@ -17,13 +17,15 @@ use escapement_actors::ports::{Cipher, Files};
 use escapement_actors::projection::{
     BaseHeader, HashChainError, HashChainErrorKind, NewBase, pack, read_base, unpack,
 };
+use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::snapshot::SnapshotError;
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 
-use super::format::{EVENTS_HEAD, Kind, Reader};
+use super::attempt_files::AttemptFile;
+use super::format::{CONTENT_BYTES_MAX, EVENTS_HEAD, Kind, Reader};
 use super::manifest::Manifest;
 
 /// The size of the read buffer.
@@ -112,6 +114,8 @@ pub struct Backup {
     heading: BaseHeader,
     /// The blocks of each tenant, by the sequence of their first record.
     chains: BTreeMap<TenantId, BTreeMap<u64, SectionLocation>>,
+    /// The output and artifacts of attempts, if they were included.
+    files: Option<Vec<SectionLocation>>,
 }
 
 /// The result of a successful verification.
@@ -146,7 +150,7 @@ impl Backup {
         let manifest = manifest.ok_or(BackupError::Disordered("it has no valid manifest"))?;
         let mut state = Vec::new();
         let mut base = Vec::new();
-        let mut wrapped = None;
+        let (mut wrapped, mut files) = (None, None::<Vec<_>>);
         let mut chains = BTreeMap::<_, BTreeMap<_, _>>::new();
         loop {
             let section = reader.section()?;
@@ -155,6 +159,8 @@ impl Backup {
             match section.kind {
                 Kind::State => state.push(location),
                 Kind::Base => base.push(location),
+                Kind::HasFiles => files = Some(Vec::new()),
+                Kind::File => files.get_or_insert_default().push(location),
                 Kind::Events => {
                     let (tenant, first) = parse_block_header(&section.content)
                         .ok_or(BackupError::Disordered("a block of events has no valid header"))?;
@@ -175,7 +181,7 @@ impl Backup {
         }
         drop(reader);
         let (keys, heading) = Default::default();
-        let backup = Self { file, manifest, wrapped, keys, state, base, heading, chains };
+        let backup = Self { file, manifest, wrapped, keys, state, base, heading, chains, files };
         if backup.wrapped.is_some() { Ok(backup) } else { backup.with_heading() }
     }
 
@@ -247,6 +253,19 @@ impl Backup {
     fn contents<'a>(&'a self, locations: &'a [SectionLocation]) -> impl Read + 'a {
         let mut locations = locations.iter();
         PieceReader::new(move || locations.next().map(|location| self.read(*location)).transpose())
+    }
+
+    /// Whether it includes the output and artifacts of attempts.
+    #[must_use]
+    pub fn has_files(&self) -> bool {
+        self.files.is_some()
+    }
+
+    pub(super) fn attempt_files(&self) -> impl Iterator<Item = Result<AttemptFile, BackupError>> + '_ {
+        self.files.iter().flatten().map(|location| {
+            let file = codec::decode::<_, CONTENT_BYTES_MAX>("file of an attempt", &self.read(*location)?);
+            file.map_err(|_| BackupError::Disordered("a file of an attempt cannot be read"))
+        })
     }
 
     /// The tenants that have events.

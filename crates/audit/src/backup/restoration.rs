@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::machine::Machine;
-use escapement_actors::ports::{Files, History, Storage};
+use escapement_actors::ports::{ArtifactKey, ArtifactStore, Files, History, Storage};
 use escapement_actors::projection::{Failure, Merged, Projections, Replayed, Until, fold};
 use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
+use escapement_domain::codec;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
@@ -29,6 +30,7 @@ use escapement_raft::{Address, Foundation};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
+use super::attempt_files::restore_files;
 use super::frozen_state::FrozenState;
 use super::reading::{Backup, BackupError};
 use crate::ReplayUntil;
@@ -104,6 +106,16 @@ pub struct RestoreTarget<'a> {
     pub address: &'a Address,
 }
 
+/// What a node's configuration adds to a restore.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct RestoreExtras {
+    /// The newest format that may be adopted; any if absent.
+    pub format: Option<u8>,
+    /// Stores the backup's artifacts. Without it, its output and artifacts are not restored.
+    pub artifacts: Option<Arc<dyn ArtifactStore>>,
+}
+
 /// Creates a directory from a backup: the read models in `storage`, the events in `files`, and a single-node
 /// group at `address`. `progress` is called periodically with the events copied and the total.
 ///
@@ -137,17 +149,42 @@ pub async fn restore_shard(
     relocations: impl FnOnce(&Replica) -> Vec<ShardRequest>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, RestoreError> {
-    let RestoreTarget { foundation, storage, files, address } = target;
+    restore_with(backup, options, target, RestoreExtras::default(), relocations, progress).await
+}
+
+/// As [`restore_shard`], with a format and a store for artifacts.
+///
+/// # Errors
+/// [`RestoreError`].
+pub async fn restore_with(
+    backup: Backup,
+    options: &RestoreOptions,
+    target: RestoreTarget<'_>,
+    extras: RestoreExtras,
+    relocations: impl FnOnce(&Replica) -> Vec<ShardRequest>,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Restored, RestoreError> {
+    let (RestoreTarget { foundation, storage, files, address }, backup) = (target, Arc::new(backup));
     let (log_index, state) = backup.state_at(options)?;
     let at = state.logged();
     let machine = Arc::new(Machine::default());
     machine.replace(log_index, state);
     backup.put_base(files.clone())?;
     let read_models = Projections::start(machine.clone(), storage, files)?;
-    fill(&read_models, backup, &machine, progress).await?;
+    fill(&read_models, backup.clone(), &machine, progress).await?;
+    let (stamp, format) = (Stamp::from(options.now), extras.format.unwrap_or(codec::VERSION));
+    let artifacts = extras.artifacts.filter(|_| backup.has_files());
+    machine.settle(|state, index| {
+        Ok::<_, TimetableError>(state.begin_restore(index, stamp, format, artifacts.is_some()))
+    })?;
+    if let Some(artifacts) = artifacts {
+        // The backup also has the files of attempts after the restored point.
+        let is_restored =
+            |key: ArtifactKey| machine.read(|state| state.is_inherited_token(key.tenant, key.token));
+        restore_files(&backup, is_restored, read_models.output(), &*artifacts).await?;
+    }
     let relocations = machine.read(relocations);
     if !relocations.is_empty() {
-        let stamp = Stamp::from(options.now);
         machine.settle(|state, index| {
             Ok::<_, TimetableError>(state.relocate_tenants(index, stamp, &relocations))
         })?;
@@ -167,7 +204,7 @@ pub async fn restore_shard(
 /// Lets the read models fetch all events up to the state.
 async fn fill(
     read_models: &Projections,
-    backup: Backup,
+    backup: Arc<Backup>,
     machine: &Machine,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), RestoreError> {
@@ -324,7 +361,7 @@ impl Backup {
 
 /// The events of a backup, as a peer would send them.
 struct BackupHistory {
-    backup: Backup,
+    backup: Arc<Backup>,
     /// The sequence of the last record to restore, per tenant.
     ends: Vec<u64>,
     failed: watch::Sender<Option<String>>,

@@ -167,17 +167,21 @@ fn listed(labels: &BTreeMap<String, String>) -> String {
 
 /// The condition, which would otherwise hide that a drained agent is offline, or that an agent has stopped.
 fn condition(agent: &Agent) -> String {
-    match agent.condition.as_str() {
-        "drained" if !agent.online => "drained, offline".into(),
-        "online" if agent.slots == 0 => "stopped".into(),
-        other => other.into(),
-    }
+    let condition = match agent.condition.as_str() {
+        "drained" if !agent.online => "drained, offline",
+        "online" if agent.slots == 0 => "stopped",
+        other => other,
+    };
+    Vec::from_iter([condition].into_iter().chain(agent.problems.keys().map(String::as_str))).join(", ")
 }
 
 fn details(agent: &Agent, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("name", &agent.name);
     sheet.line("condition", condition(agent));
+    for (kind, detail) in &agent.problems {
+        sheet.line(kind, detail);
+    }
     sheet.line(
         if agent.online { "online since" } else { "offline since" },
         exact_time(&agent.changed_at, zone),

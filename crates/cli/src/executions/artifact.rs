@@ -17,7 +17,7 @@ use escapement_client::failure::{Failure, with_causes};
 use escapement_client::screen::Screen;
 use escapement_client::system::fresh_id;
 use escapement_client::table::{Narrow, Table};
-use escapement_domain::execution::artifact::is_path;
+use escapement_domain::execution::artifact::{is_path, link_destination};
 use escapement_domain::record::Hash;
 use escapement_responses::List;
 use escapement_responses::artifacts::Artifact;
@@ -110,8 +110,9 @@ fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
     let mut table =
         Table::new(["PATH", ">BYTES", ">ATTEMPT", "SHA-256"]).narrowing(&[Narrow::Hide("SHA-256")]);
     for artifact in artifacts {
+        let target = artifact.link.as_ref().map(|target| format!(" -> {target}")).unwrap_or_default();
         table.row([
-            listed_path(artifact, listed),
+            listed_path(artifact, listed) + &target,
             artifact.bytes.to_string(),
             artifact.attempt.to_string(),
             artifact.sha256.chars().take(DIGEST_DIGITS).collect(),
@@ -125,9 +126,11 @@ impl DownloadOptions {
         let request = Request::get(self.execution.path(&["artifacts"])).query("attempt", self.attempt);
         let selected = self.select(client.fetch_all(&request).await?)?;
         // Checked before the first download, so that a refusal changes nothing.
-        let targets = selected.iter().map(|artifact| self.target(artifact)).collect::<Result<Vec<_>, _>>()?;
-        for (artifact, target) in selected.iter().zip(&targets) {
-            download(client, artifact, target).await?;
+        selected.iter().try_for_each(|artifact| self.target(artifact).map(drop))?;
+        for artifact in &selected {
+            // Checked again, because an earlier artifact may be a link.
+            let target = self.target(artifact)?;
+            download(client, artifact, &target).await?;
             if screen.output == Output::Table {
                 screen.line(&target.display().to_string())?;
             }
@@ -194,8 +197,16 @@ async fn download(client: &Client, artifact: &Artifact, target: &Path) -> Result
     let folder = target.parent().unwrap_or(target);
     fs::create_dir_all(folder).map_err(|error| Failure::file("create", folder, &error))?;
     let partial = folder.join(format!(".escapement-{}", fresh_id()));
-    let saved = save(response, artifact, &partial)
-        .await
+    let saved = match &artifact.link {
+        Some(link) if link_destination(&artifact.path, link).is_none() => {
+            Err(Failure::stopped(format!("the node listed an invalid link: {}", link.escape_debug())))
+        }
+        Some(link) => {
+            std::os::unix::fs::symlink(link, &partial).map_err(|error| Failure::file("write", target, &error))
+        }
+        None => save(response, artifact, &partial).await,
+    };
+    let saved = saved
         .and_then(|()| fs::rename(&partial, target).map_err(|error| Failure::file("write", target, &error)));
     if saved.is_err() {
         // It may not have been created.

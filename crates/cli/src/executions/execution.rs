@@ -68,7 +68,13 @@ pub(crate) enum ExecutionCommand {
     Show(ExecutionName),
     Logs(LogsOptions),
     /// Cancel a running or queued execution
-    Cancel(ExecutionName),
+    Cancel {
+        #[command(flatten)]
+        execution: ExecutionName,
+        /// End its attempts on hosts at once, although a silent host may still be running one; requires the role admin
+        #[arg(long)]
+        force: bool,
+    },
     /// Retry an execution that has ended
     #[command(after_long_help = RETRY_EXAMPLES)]
     Retry(RetryOptions),
@@ -198,9 +204,9 @@ impl ExecutionCommand {
                 let response = client.execute(&Request::get(execution.path(&[]))).await?;
                 screen.response(&response, sheet)
             }
-            Self::Cancel(execution) => {
-                let response =
-                    client.execute(&Request::post(execution.path(&["cancel"])).with_fresh_key()?).await?;
+            Self::Cancel { execution, force } => {
+                let request = Request::post(execution.path(&["cancel"])).with_fresh_key()?;
+                let response = client.execute(&request.query("force", force.then_some(true))).await?;
                 screen.confirmation(&response, &format!("execution {} is being cancelled", execution.id))
             }
             Self::Priority { execution, priority } => {

@@ -42,6 +42,9 @@ pub(crate) struct MoveCommand {
     /// Return as soon as the move has started
     #[arg(long, conflicts_with_all = ["abort", "abandon_source"])]
     no_wait: bool,
+    /// Continue without the artifacts that open runs need, if they cannot be sent; also for a move in progress
+    #[arg(long, requires = "to")]
+    force: bool,
     /// Abort the move before the handover; on the target, refuse the tenant before the takeover
     #[arg(long, group = "operation")]
     abort: bool,
@@ -64,8 +67,11 @@ impl MoveCommand {
             return Ok(());
         };
         let mut nodes = Nodes::of(client).await?;
-        let response = nodes.execute(&Request::put(path).json(&MoveTarget { to })?).await?;
+        let response = nodes
+            .execute(&Request::put(path).query("force", self.force.then_some(true)).json(&MoveTarget { to })?)
+            .await?;
         let started: TenantMove = response.parse()?;
+        started.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
         let target = started.target.as_deref().unwrap_or_default();
         if has_ended(&started) && started.shard == target {
             return screen.confirmation(&response, &format!("tenant {tenant} is already on {target}"));

@@ -164,7 +164,7 @@ const ACTION_OPTIONS: &[Field] = &[
     field("action.directory", Text, "Working directory", "Default: a temporary one").of(PROCESSES),
     field("action.user", Text, "Run as user", "").of(PROCESSES),
     field("action.stdin", Script, "Standard input", "").of(PROCESSES),
-    field("action.artifacts", Lines, "Artifacts", "Files to keep, one glob pattern per line").of(PROCESSES),
+    field("action.artifacts", Lines, "Artifacts", "Files to keep, one glob pattern per line").of(PROGRAMS),
     field("action.junit", Text, "JUnit reports", "A path or glob pattern").of(PROCESSES),
     field("action.entrypoint", Lines, "Entry point", "One argument per line").of("container"),
     field("action.mounts", Yaml, "Mounts", "`- {source: /a, target: /b, read_only: true}`").of("container"),

@@ -137,6 +137,9 @@ pub(crate) enum Action {
         /// When the image is downloaded. Default: `missing`.
         #[serde(default)]
         pull: ImagePull,
+        /// Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        artifacts: Vec<String>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kill_grace: Option<String>,
@@ -221,6 +224,7 @@ impl From<domain::Action> for Action {
                 mounts: container.mounts.into_iter().map(Into::into).collect(),
                 limits: container.limits.into(),
                 pull: container.pull.into(),
+                artifacts: container.artifacts,
                 kill_grace: container.kill_grace.map(|grace| grace.to_string()),
             },
         }

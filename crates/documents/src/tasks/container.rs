@@ -74,6 +74,7 @@ pub(super) fn read(
     ];
     let pull = fields.read("pull", errors, |field, errors| field.choice(&pulls, errors));
     let kill_grace = fields.read("kill_grace", errors, super::program::kill_grace);
+    let artifacts = fields.read("artifacts", errors, super::program::patterns);
     Some(ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
@@ -83,6 +84,7 @@ pub(super) fn read(
         limits: limits.map(Into::into).unwrap_or_default(),
         pull: pull.unwrap_or_default(),
         kill_grace,
+        artifacts: artifacts.unwrap_or_default(),
     })
 }
 

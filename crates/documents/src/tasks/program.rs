@@ -85,10 +85,7 @@ pub(super) fn read(
         .read("limits", errors, |field, errors| Limits::read(field, context.rules.output_bytes_max, errors));
     let user = fields.read("user", errors, |field, errors| user(field, context, errors));
     let directory = fields.read("directory", errors, directory);
-    let artifacts = fields.read("artifacts", errors, |field, errors| {
-        let patterns = field.elements_up_to(ARTIFACT_PATTERNS_MAX, "patterns", errors)?;
-        Some(patterns.iter().filter_map(|element| pattern(element, errors)).collect())
-    });
+    let artifacts = fields.read("artifacts", errors, patterns);
     let junit = fields.read("junit", errors, pattern);
     let kill_grace = fields.read("kill_grace", errors, kill_grace);
     let (program, args) = command?;
@@ -108,6 +105,11 @@ pub(super) fn read(
 
 pub(super) fn kill_grace(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Span> {
     read::span(Span::ZERO..=KILL_GRACE_MAX)(field, errors)
+}
+
+pub(super) fn patterns(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
+    let patterns = field.elements_up_to(ARTIFACT_PATTERNS_MAX, "patterns", errors)?;
+    Some(patterns.iter().filter_map(|element| pattern(element, errors)).collect())
 }
 
 /// Reads a glob pattern of files below the working directory.

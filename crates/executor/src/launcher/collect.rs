@@ -2,7 +2,7 @@
 //!
 //! Invariants: files are opened with the permissions of the program's user. Every name is opened relative to
 //! its directory's descriptor and symbolic links are never followed, so no concurrent change leads outside the
-//! working directory. Only regular files are read.
+//! working directory. Only regular files and the targets of links are read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString};
@@ -15,12 +15,13 @@ use std::path::Path;
 use escapement_domain::execution::artifact;
 use escapement_domain::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
 use nix::unistd::{Gid, Uid, setegid, seteuid, setgroups};
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, readlinkat, statat};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
 use super::Launch;
 use super::collectable::{Collectable, changed_at};
+use super::links::leads_to_kept;
 use crate::process::{ArtifactPattern, Positions};
 use crate::user::RunAs;
 
@@ -44,6 +45,8 @@ pub(crate) struct Wanted {
 pub(crate) enum Collected {
     /// Exactly `bytes` bytes of content follow the line.
     File { path: String, bytes: u64, executable: bool, junit: bool },
+    /// A symbolic link to another artifact.
+    Link { path: String, target: String },
     /// Something is not kept that the user may have expected.
     Notice(String),
     /// A file that matches cannot be kept.
@@ -100,7 +103,10 @@ impl WorkingDirectory {
                 // Reports come first, so that they are kept even if other files exceed a limit.
                 let patterns = wanted.junit.iter().map(|text| (text, true));
                 let mut patterns = patterns.chain(wanted.artifacts.iter().map(|text| (text, false)));
-                match patterns.try_for_each(|(text, junit)| collector.collect(text, junit)) {
+                match patterns
+                    .try_for_each(|(text, junit)| collector.collect(text, junit))
+                    .and_then(|()| collector.keep_links())
+                {
                     Ok(()) => Ok(()),
                     Err(Abort::Limit(error)) => send(collector.node, &Collected::Error(error)),
                     Err(Abort::Stream(error)) => Err(error),
@@ -147,6 +153,8 @@ struct Collector<'a> {
     rules: Collectable,
     node: &'a mut dyn Write,
     sent: BTreeSet<String>,
+    /// The targets of the symbolic links that match.
+    symlinks: BTreeMap<String, String>,
     sent_bytes: u64,
     list_bytes: usize,
     entries: usize,
@@ -198,6 +206,7 @@ impl<'a> Collector<'a> {
             rules,
             node,
             sent: BTreeSet::new(),
+            symlinks: BTreeMap::new(),
             sent_bytes: 0,
             list_bytes: 0,
             entries: 0,
@@ -277,6 +286,14 @@ impl<'a> Collector<'a> {
             match found.map(|found| FileType::from_raw_mode(found.st_mode)) {
                 Err(Errno::NOENT) => {}
                 Err(error) => self.skip(&path, is_match, error)?,
+                Ok(FileType::Symlink)
+                    if is_match && !search.junit && name.to_str().is_ok() && artifact::is_path(&path) =>
+                {
+                    search.has_match = true;
+                    let target =
+                        readlinkat(directory, &*name, Vec::new()).ok().and_then(|it| it.into_string().ok());
+                    self.symlinks.insert(path, target.unwrap_or_default());
+                }
                 Ok(FileType::Symlink) if is_match || is_named => {
                     self.skip(&path, false, "symbolic links are not followed")?;
                 }
@@ -348,12 +365,7 @@ impl<'a> Collector<'a> {
             return self.skip(&path, true, reason);
         }
         self.list_bytes += artifact::entry_bytes(&path);
-        if self.sent.len() >= ARTIFACTS_MAX || self.list_bytes > ARTIFACT_LIST_BYTES_MAX {
-            return Err(Abort::Limit(format!(
-                "too many files: an attempt keeps at most {ARTIFACTS_MAX}, fewer with long paths; put them \
-                 into an archive such as a tar file"
-            )));
-        }
+        self.check_list(self.sent.len() + 1)?;
         let executable = found.mode() & 0o100 != 0;
         send(self.node, &Collected::File { path: path.clone(), bytes, executable, junit })?;
         if io::copy(&mut file.take(bytes), self.node)? < bytes {
@@ -361,6 +373,36 @@ impl<'a> Collector<'a> {
         }
         self.sent_bytes += bytes;
         self.sent.insert(path);
+        Ok(())
+    }
+
+    fn check_list(&self, entries: usize) -> Result<(), Abort> {
+        if entries > ARTIFACTS_MAX || self.list_bytes > ARTIFACT_LIST_BYTES_MAX {
+            return Err(Abort::Limit(format!(
+                "too many files: an attempt keeps at most {ARTIFACTS_MAX}, fewer with long paths; put them \
+                 into an archive such as a tar file"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Links come last, when it is known which files are kept.
+    fn keep_links(&mut self) -> Result<(), Abort> {
+        let (symlinks, mut entries) = (std::mem::take(&mut self.symlinks), self.sent.len());
+        for (path, target) in &symlinks {
+            if !leads_to_kept(path, &symlinks, &self.sent) {
+                self.skip(
+                    path,
+                    false,
+                    "a symbolic link is kept only if it is relative and leads to another artifact",
+                )?;
+                continue;
+            }
+            entries += 1;
+            self.list_bytes += artifact::entry_bytes(path) + artifact::entry_bytes(target);
+            self.check_list(entries)?;
+            send(self.node, &Collected::Link { path: path.clone(), target: target.clone() })?;
+        }
         Ok(())
     }
 

@@ -54,6 +54,8 @@ pub struct InputArtifact {
     pub path: String,
     /// Whether it is executable.
     pub executable: bool,
+    /// Its target, if it is a symbolic link.
+    pub link: Option<String>,
     /// Whether the program starts without it if it is unavailable.
     pub is_optional: bool,
     /// Its content, which ends with an error unless it matches the digest in the log.
@@ -110,7 +112,15 @@ async fn write_input(mut input: InputArtifact, root: &Path, run_as: Option<RunAs
         return Err(io::Error::other("its path is not valid"));
     }
     let path = root.join(&input.path);
+    if path.ancestors().take_while(|ancestor| *ancestor != root).any(Path::is_symlink) {
+        return Err(io::Error::other("its path has a symbolic link"));
+    }
     create_directories(path.parent().unwrap_or(root), root, run_as).await?;
+    if let Some(target) = &input.link {
+        artifact::link_destination(&input.path, target)
+            .ok_or_else(|| io::Error::other("its target is not valid"))?;
+        return tokio::fs::symlink(target, &path).await;
+    }
     let mode = if input.executable { 0o700 } else { 0o600 };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path).await?;
     if let Err(error) = copy_content(&mut input.content, &mut file).await {
@@ -206,6 +216,16 @@ impl<'a> Receiver<'a> {
                 Collected::End => return Ok(()),
                 Collected::Notice(notice) => self.note(notice),
                 Collected::Error(error) => self.fail(&error),
+                Collected::Link { path, target } => {
+                    if [&path, &target]
+                        .into_iter()
+                        .any(|text| self.transcript.mask().text(text.clone()) != *text)
+                    {
+                        self.fail(&format!("cannot keep `{path}`: its name or target contains a secret"));
+                    } else {
+                        self.kept.push(Artifact::link(&path, &target));
+                    }
+                }
                 Collected::File { path, bytes, junit: true, .. } => {
                     self.receive_report(guardian, deadline.as_mut(), &path, bytes).await?;
                 }

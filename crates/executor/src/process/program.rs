@@ -62,7 +62,10 @@ impl<'a> Program<'a> {
     }
 
     pub(super) fn wanted(&self) -> Option<Wanted> {
-        let Work::Process(ProcessAction { artifacts, junit, .. }) = &self.work else { return None };
+        let (artifacts, junit) = match &self.work {
+            Work::Process(action) => (&action.artifacts, &action.junit),
+            Work::Container(container) => (&container.action.artifacts, &None),
+        };
         let bytes_max = self.rules.artifact_bytes;
         (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {
             artifacts: artifacts.clone(),

@@ -45,6 +45,16 @@ pub struct AgentAttemptView {
     pub is_unreachable: bool,
 }
 
+/// A problem of an agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AgentProblem {
+    /// `blocked`, `unresponsive` or `duplicated`.
+    pub kind: &'static str,
+    /// Its description.
+    pub detail: String,
+}
+
 impl AgentView {
     fn of(replica: &Replica, tenant: Option<TenantId>, name: &Arc<str>, agent: &Arc<Agent>) -> Self {
         let attempts = agent.held.iter().filter_map(|(execution, held)| {
@@ -93,6 +103,23 @@ impl<'a> AgentService<'a> {
         caller.may(Permission::ReadAgents)?;
         self.await_readable(caller.consistency).await?;
         self.agent_view(caller, name)
+    }
+
+    /// Why an agent gets no work or needs attention, beyond being offline or drained. The caller has read the agent.
+    #[must_use]
+    pub fn problems(self, caller: &Caller, name: &Arc<str>) -> Vec<AgentProblem> {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant()).unwrap_or(TenantId::CLUSTER);
+            let Some(instances) = replica.instances(&agent_id(tenant, name)) else { return Vec::new() };
+            let problems = [
+                instances.obstacle().map(|obstacle| ("blocked", obstacle.to_string())),
+                instances
+                    .is_unresponsive()
+                    .then(|| ("unresponsive", "it has not responded since it was offered an attempt".into())),
+                instances.duplicate().map(|duplicate| ("duplicated", duplicate.to_string())),
+            ];
+            problems.into_iter().flatten().map(|(kind, detail)| AgentProblem { kind, detail }).collect()
+        })
     }
 
     /// Drains an agent, so that it only finishes its current attempts, or undrains it.

@@ -7,7 +7,7 @@ mod join_tokens;
 
 pub use self::gateway::LocalCluster;
 pub use input::check_name;
-pub use inventory::{AgentAttemptView, AgentView};
+pub use inventory::{AgentAttemptView, AgentProblem, AgentView};
 
 crate::feature::feature_service! {
     /// Agents and their join tokens.

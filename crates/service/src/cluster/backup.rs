@@ -12,6 +12,7 @@ use super::ClusterService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{EventQuery, HistoryError, ReadModels};
+use crate::shards::attempt_files::files_for_backup;
 
 /// Records read per batch while a backup is written.
 const RECORDS_PER_BATCH: usize = 4_096;
@@ -38,6 +39,15 @@ pub fn events_of(read_models: Arc<dyn ReadModels>) -> Events {
 }
 
 impl<'a> ClusterService<'a> {
+    /// As [`Self::backup`], with the output and artifacts of attempts.
+    ///
+    /// # Errors
+    /// As [`Self::backup`].
+    #[boxed('a)]
+    pub async fn backup_with_files(self, caller: &Caller) -> Result<Contents, ServiceError> {
+        Ok(self.backup(caller).await?.with_files(files_for_backup((*self).clone())))
+    }
+
     /// Captures the contents of a backup: the current state and the events that led to it. The caller writes
     /// them on a separate thread.
     ///

@@ -61,6 +61,7 @@ pub fn artifact_exchange(service: Service, store: Arc<dyn ArtifactStore>) -> Arc
 
 fn keeps_files(action: &Action) -> bool {
     matches!(action, Action::Process(process) if !process.artifacts.is_empty() || process.junit.is_some())
+        || matches!(action, Action::Container(container, _) if !container.artifacts.is_empty())
 }
 
 impl InputFinder<'_> {
@@ -75,10 +76,14 @@ impl InputFinder<'_> {
         let input = |view: &ArtifactView| InputArtifact {
             path: view.path_in_run(),
             executable: view.artifact.executable,
+            link: view.artifact.link.as_deref().map(str::to_owned),
             is_optional,
             content: executions.artifact_content(view).map_err(|error| error.to_string()).boxed(),
         };
-        Ok(views.iter().map(input).collect())
+        // Older agents get no links, and request files by their position.
+        let (links, files): (Vec<_>, Vec<_>) =
+            views.iter().map(input).partition(|input| input.link.is_some());
+        Ok(files.into_iter().chain(links).collect())
     }
 
     /// An open step, and the positions of its ancestors that keep files.

@@ -193,7 +193,14 @@ impl OutputFollower {
                     self.after = page.places.last().copied().or(self.after);
                     return Ok(page.lines.into_iter().zip(page.places).collect());
                 }
-                Ok(_) if ended => self.after = Some(end_of_attempt(number)),
+                Ok(_) if ended => {
+                    self.after = Some(end_of_attempt(number));
+                    let notice =
+                        left_behind_notice(&self.service, self.tenant, &attempt).filter(|_| after.is_none());
+                    if let Some(notice) = notice {
+                        return Ok(vec![(notice, end_of_attempt(number))]);
+                    }
+                }
                 Ok(_) => break,
                 Err(HistoryError::Elsewhere) if ended => {
                     self.after = Some(end_of_attempt(number));
@@ -273,6 +280,23 @@ impl OutputFollower {
         self.row = found.ok_or(ServiceError::NoSuchExecution)?;
         Ok(())
     }
+}
+
+/// A placeholder line for an attempt without output, if a restore or an import has left its output behind.
+pub(crate) fn left_behind_notice(
+    service: &Service,
+    tenant: TenantId,
+    attempt: &AttemptRow,
+) -> Option<OutputLine> {
+    service.deps.machine.read(|replica| replica.lacks_files_of(tenant, attempt.token)).then(|| OutputLine {
+        attempt: attempt.number,
+        at: attempt.started_at,
+        stream: LineStream::System,
+        text: format!(
+            "the output of attempt {} was not in the backup or export that this tenant came from",
+            attempt.number
+        ),
+    })
 }
 
 /// A placeholder line for output that cannot be read.

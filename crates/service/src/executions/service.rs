@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::agent::AgentRequest;
+use escapement_domain::agent::instance::{self, InstanceRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
@@ -13,7 +15,7 @@ use escapement_domain::response::Rejection;
 use escapement_security::Permission;
 
 use super::ExecutionService;
-use super::follow::unreachable_notice;
+use super::follow::{left_behind_notice, unreachable_notice};
 use super::ping_output::ping_output;
 use super::restricted_output::withheld_notice;
 use crate::caller::{Caller, Consistency};
@@ -233,6 +235,10 @@ impl<'a> ExecutionService<'a> {
                 }
             };
             match read {
+                Ok(of_attempt) if of_attempt.lines.is_empty() && after.is_none() => {
+                    page.items.extend(left_behind_notice(&self, row.tenant, attempt));
+                    page.next = of_attempt.next;
+                }
                 Ok(of_attempt) => {
                     page.items.extend(of_attempt.lines);
                     page.next = of_attempt.next;
@@ -260,7 +266,33 @@ impl<'a> ExecutionService<'a> {
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let task = self.open_task_to_operate(caller, id, true).await?;
-        match self.execute(caller, Intent::OfTask(task, Request::CancelExecution { execution: id })).await {
+        self.cancel_with(caller, id, Intent::OfTask(task, Request::CancelExecution { execution: id })).await
+    }
+
+    /// Cancels an execution, and ends its attempts on hosts without waiting for them.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn abandon_execution(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        caller.may(Permission::ManageAgents)?;
+        self.open_task_to_operate(caller, id, true).await?;
+        self.require_format(instance::FORMAT, "forced cancellations").await?;
+        let request = AgentRequest::Instance(InstanceRequest::Abandon(id), Since);
+        self.cancel_with(caller, id, Intent::Shared(Request::Agent(request, Since))).await
+    }
+
+    async fn cancel_with(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+        intent: Intent,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        match self.execute(caller, intent).await {
             Ok(committed) => self.task_service().recorded_execution(caller, committed.index, id).await,
             Err(ServiceError::NoSuchExecution) => {
                 // It ended in the meantime.

@@ -2,8 +2,9 @@
 
 use escapement_domain::activity::{Activity, ActivityKind};
 use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::alert::AlertEvent;
-use escapement_domain::event::{Event, PlacementEvent, RequeueCause};
+use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
 use escapement_domain::workflow::WorkflowEvent;
@@ -54,8 +55,20 @@ pub(super) fn reason(record: &Record) -> String {
             )
         }
         Event::Agent(AgentEvent::Contact { name, .. }, _) => format!("host {name}"),
+        Event::Agent(AgentEvent::Instance { fact: InstanceFact::Duplicated(duplicate), .. }, _) => {
+            duplicate.to_string()
+        }
+        Event::Agent(AgentEvent::Instance { fact: InstanceFact::Obstacle(Some(obstacle)), .. }, _) => {
+            obstacle.to_string()
+        }
         Event::Agent(AgentEvent::Labelled { .. } | AgentEvent::Revoked { .. }, _) => {
             format!("by {}", record.header.actor)
+        }
+        Event::Corrected(CorrectionEvent::Shard { check: ShardCheck::Running, .. }) => {
+            "if this cluster has started from old data, a tenant that has moved there runs twice".into()
+        }
+        Event::Corrected(CorrectionEvent::Shard { check: ShardCheck::Waiting, .. }) => {
+            "this cluster runs nothing until it does (shards.wait_at_start)".into()
         }
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),

@@ -31,7 +31,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 79] = [
+pub const EVENTS: [&str; 85] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -111,6 +111,12 @@ pub const EVENTS: [&str; 79] = [
     "AttemptReachable",
     "AccessGranted",
     "AccessRevoked",
+    "AgentDuplicated",
+    "AgentUnique",
+    "AgentBlocked",
+    "AgentUnblocked",
+    "ShardUnconfirmed",
+    "ShardConfirmed",
 ];
 
 /// Selects the events that a notification reports.
@@ -225,6 +231,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/incident/event.rs"),
             include_str!("../../../../actors/domain/src/workflow/messages.rs"),
             include_str!("../../../../actors/domain/src/agent/messages.rs"),
+            include_str!("../../../../actors/domain/src/agent/instance.rs"),
         ]
         .concat();
         for event in EVENTS.iter().filter(|event| ![RECOVERED, LATE].contains(*event)) {

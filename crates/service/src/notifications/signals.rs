@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::alert::AlertEvent;
-use escapement_domain::event::{Event, PlacementEvent, SkipReason};
+use escapement_domain::codec::Since;
+use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, ShardCheck, SkipReason};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
@@ -28,7 +29,7 @@ use crate::caller::Caller;
 
 /// Event types that are read whatever the rule selects: they count failures, end problems, or are
 /// reported without being selected.
-const ALWAYS_READ: [&str; 13] = [
+const ALWAYS_READ: [&str; 15] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -42,6 +43,8 @@ const ALWAYS_READ: [&str; 13] = [
     DESTINATION_FAILING,
     "DestinationRecovered",
     "NotificationDeleted",
+    "ShardUnconfirmed",
+    "ShardConfirmed",
 ];
 const MISSED: &str = "TaskMissed";
 /// Notices of one type that a batch keeps. Further ones are only counted.
@@ -129,6 +132,11 @@ impl<'a> Translator<'a> {
         }
         let is_handled = match &record.event {
             Event::Agent(event, _) => return self.read_agent(record, event),
+            Event::Corrected(CorrectionEvent::Shard { shard, check, .. }) => {
+                let detail = Detail { name: shard.clone(), ..self.detail(record) };
+                let subject = Subject::named(Kind::Shard(Since), shard.clone());
+                return self.read_condition(record, subject, detail, *check != ShardCheck::Confirmed);
+            }
             Event::Alert(event) => self.read_alert(record, event),
             Event::Placement(event) => self.read_placement(record, event),
             Event::Notification(event) => self.read_delivery(record, event),

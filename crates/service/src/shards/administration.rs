@@ -83,6 +83,9 @@ enum Operation {
     AbandonSource,
     Delete(Option<Idempotency>),
     DeleteCopies,
+    Force,
+    /// The view's `problem` is the warning about tasks that choose nodes.
+    FindNodeBound,
 }
 
 /// An administrator's operation on its way to another shard.
@@ -127,6 +130,29 @@ impl<'a> ShardService<'a> {
             _ => return Err(Rejection::from(ShardRejection::Moving).into()),
         };
         Ok((to, report))
+    }
+
+    /// Lets the move of a report continue without the artifacts that cannot be sent.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn request_force(
+        self,
+        caller: &Caller,
+        tenant: &str,
+        report: &MoveReport,
+    ) -> Result<(), ServiceError> {
+        let Some((source, _)) = report.route() else { return Ok(()) };
+        self.operate(caller, source, tenant, Operation::Force).await.map(drop)
+    }
+
+    /// What an administrator should know before a tenant is moved. A shard of an older release has nothing to say.
+    #[boxed('a)]
+    pub async fn move_warnings(self, caller: &Caller, tenant: &str) -> Vec<String> {
+        let Ok(found) = self.find_existing(caller, tenant, |_| false).await else { return Vec::new() };
+        let report = self.operate(caller, &found.shard, tenant, Operation::FindNodeBound).await;
+        report.into_iter().filter_map(|report| report.view.problem).collect()
     }
 
     /// The progress of a tenant's last move, wherever it takes place.
@@ -342,6 +368,11 @@ impl<'a> ShardService<'a> {
         match operation {
             Operation::View => return self.move_status(caller, tenant).await,
             Operation::Start(to) => self.start_move(caller, tenant, &to).await,
+            Operation::Force => self.force_move(caller, tenant).await,
+            Operation::FindNodeBound => {
+                let view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));
+                return Ok(MoveView { problem: self.node_bound_warning(tenant).await, ..view });
+            }
             Operation::Abort => self.abort_move(caller, tenant).await,
             Operation::AbandonSource => self.abandon_source(caller, tenant).await,
             Operation::Delete(idempotency) => {

@@ -290,7 +290,7 @@ impl<'a> ShardService<'a> {
         self.shard_settings()?;
         let tenant = self.owner_of(&OpaqueCredential::Callback(execution, token)).await.ok()??;
         self.deps.machine.read(|replica| {
-            let is_foreign = token.fencing <= replica.copied_through(replica.tenant_number(&tenant)?);
+            let is_foreign = replica.is_foreign_token(replica.tenant_number(&tenant)?, token.fencing);
             is_foreign.then(|| match replica.place(&tenant) {
                 Place::Arrived(source) => vec![source.clone()],
                 _ => self.peers(),

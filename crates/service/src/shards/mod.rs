@@ -2,6 +2,7 @@
 
 mod administration;
 pub(crate) mod attempt_files;
+mod cold_start;
 mod credentials;
 mod directory;
 mod effects;
@@ -13,6 +14,7 @@ mod link;
 mod linking;
 mod mover;
 mod moves;
+mod node_bound;
 mod pruned_history;
 mod restoring;
 mod routing;

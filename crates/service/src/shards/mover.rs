@@ -367,7 +367,7 @@ impl Mover<'_> {
         self.service.call(self.to, &LinkRequest::Step(Box::new(self.request(step)))).await
     }
 
-    async fn commit(self, step: ShardStep) -> Result<(), LinkError> {
+    pub(super) async fn commit(self, step: ShardStep) -> Result<(), LinkError> {
         Ok(self.service.commit(&shard_caller(&self.service.deps.name), self.request(step)).await?)
     }
 

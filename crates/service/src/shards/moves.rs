@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::codec::Since;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{
@@ -18,6 +19,8 @@ use super::mover::Mover;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
+/// The format from which a move waits for the artifacts that open runs need.
+pub(super) const STALLS_SINCE: u8 = 23;
 /// How long a progress report waits for the target. The report may itself be awaited over the link.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -79,6 +82,10 @@ impl MoveView {
                 && number.is_some_and(|number| replica.is_gone(number)),
             problem: residency.failure.map(|failure| failure.reason.to_string()),
         };
+        if matches!(residency.place, Place::Copying(_) | Place::HandedOver(_)) {
+            view.problem =
+                residency.stall.map(|reason| format!("{reason}; force the move to continue without them"));
+        }
         (view.phase, view.peer) = match residency.place {
             Place::Here if view.problem.is_some() => (MovePhase::Aborted, None),
             Place::Here => {
@@ -87,7 +94,10 @@ impl MoveView {
             }
             Place::Copying(to) => {
                 let pinned = number.and_then(|number| replica.pinned_execution(number));
-                view.problem = pinned.map(|execution| ShardRejection::Pinned(execution).to_string());
+                view.problem = view
+                    .problem
+                    .take()
+                    .or(pinned.map(|execution| ShardRejection::Pinned(execution).to_string()));
                 (MovePhase::Copying, Some(to))
             }
             Place::HandedOver(departure) => {
@@ -140,6 +150,17 @@ impl<'a> ShardService<'a> {
             ShardRequest { tenant: tenant.into(), epoch: epoch + 1, step: ShardStep::Start(to.into()) },
         )
         .await
+    }
+
+    /// On its source, lets a move continue without the artifacts that cannot be sent.
+    pub(super) async fn force_move(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
+        let (epoch, _) = self.current_move(caller, tenant).await?;
+        // An older format never waits for them.
+        if self.deps.machine.read(Replica::format) < STALLS_SINCE {
+            return Ok(());
+        }
+        self.commit(caller, ShardRequest { tenant: tenant.into(), epoch, step: ShardStep::Force(Since) })
+            .await
     }
 
     /// Aborts a move: on its source before the handover, or on its target before the takeover.

@@ -36,6 +36,10 @@ pub(super) fn obstacle(
             (0, _) if names_a_node(selector?) => return None,
             (0, _) => ("host_unknown", format!("no host matches {}", described(selector?))),
             (_, 0) => ("host_offline", subject("offline")),
+            _ if has_unfit(tenant, needs, replica) => (
+                "host_offline",
+                subject("stopped, unresponsive or unable to start work: see `escapement agent list`"),
+            ),
             (all, _) if all == online => ("host_drained", subject("drained")),
             _ => ("host_offline", subject("offline or drained")),
         });
@@ -48,6 +52,15 @@ pub(super) fn obstacle(
         return Some(("host_not_allowed", format!("no available host allows {}", offer(&needs.work))));
     }
     capable.iter().all(|agent| agent.free() == 0).then(|| ("hosts_busy", subject("busy")))
+}
+
+/// Whether the instance of a matching host takes no work.
+fn has_unfit(tenant: TenantId, needs: &HostRequirement, replica: &Replica) -> bool {
+    [tenant, TenantId::CLUSTER].into_iter().any(|owner| {
+        let mut matching =
+            replica.agents().of(owner).filter(|(name, agent)| needs.matches(name, &agent.labels));
+        matching.any(|(name, _)| replica.instances(&(owner, name.clone())).is_some_and(|it| !it.takes_work()))
+    })
 }
 
 /// Warns of `hosts` that match no host, name an unknown one, or select only hosts that do not allow the action.

@@ -142,7 +142,9 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     };
     let step = open.binding.as_ref().and_then(|binding| binding.step.as_deref());
     let (reason, detail) = match &open.stage {
-        Stage::Held if step.is_some() => ("approval", WAITING_FOR_APPROVAL.to_owned()),
+        Stage::Held if step.is_some() && open.host().is_none() => {
+            ("approval", WAITING_FOR_APPROVAL.to_owned())
+        }
         Stage::Running(grant) if step.is_some() => {
             ("running", format!("attempt {} runs on {}", open.attempts, grant.holder))
         }
@@ -246,7 +248,7 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
 pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String> {
     match open.stage {
         Stage::Running(_) | Stage::RunningSteps { .. } => None,
-        Stage::Held if open.id.is_step() => Some(WAITING_FOR_APPROVAL.into()),
+        Stage::Held if open.id.is_step() && open.host().is_none() => Some(WAITING_FOR_APPROVAL.into()),
         Stage::Held => Some("waiting for an earlier execution of its task to end".into()),
         Stage::Retrying { until } => Some(format!("waiting until {until} for its next attempt")),
         Stage::Queued => Some(queued(open, replica).1),

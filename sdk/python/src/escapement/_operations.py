@@ -35,7 +35,7 @@ class Operations:
         return Call("DELETE", "/api/agent-tokens/{id}", {"id": id}, headers={"Idempotency-Key": idempotency_key})
 
     @Operation
-    def list_agent_inputs(self, id: str) -> Call[m.ListAgentInput]:
+    def list_agent_inputs(self, id: str) -> Call[m.AgentInputs]:
         """Lists the artifacts of earlier steps that an attempt takes as inputs. It requires the key of the agent that
         holds the attempt."""
         return Call("GET", "/api/agent/inputs/{id}", {"id": id})
@@ -229,9 +229,10 @@ class Operations:
             body=body)
 
     @Stream
-    def create_backup(self, *, consistency: str | None = None) -> Call[bytes]:
+    def create_backup(self, *, consistency: str | None = None, files: bool | None = None) -> Call[bytes]:
         """Creates a backup: the replicated state at one log index, and all events that led to it."""
-        return Call("GET", "/api/cluster/backup", query={"consistency": consistency}, accept="application/octet-stream")
+        return Call("GET", "/api/cluster/backup", query={"consistency": consistency, "files": files},
+            accept="application/octet-stream")
 
     @Operation
     def reload_configuration(self) -> Call[m.ReloadedConfiguration]:
@@ -380,9 +381,11 @@ class Operations:
             "attempt": attempt, "consistency": consistency}, accept="application/octet-stream")
 
     @Operation
-    def cancel_execution(self, id: str, *, idempotency_key: str | None = None) -> Call[m.Execution]:
+    def cancel_execution(self, id: str, *, force: bool | None = None,
+        idempotency_key: str | None = None) -> Call[m.Execution]:
         """Cancels an execution."""
-        return Call("POST", "/api/executions/{id}/cancel", {"id": id}, headers={"Idempotency-Key": idempotency_key})
+        return Call("POST", "/api/executions/{id}/cancel", {"id": id}, query={"force": force},
+            headers={"Idempotency-Key": idempotency_key})
 
     @Operation
     def complete_attempt(self, id: str, body: m.CompletionReport, *,
@@ -1044,9 +1047,9 @@ class Operations:
         return Call("GET", "/api/tenants/{name}/move", {"name": name})
 
     @Operation
-    def move_tenant(self, name: str, body: m.MoveTarget) -> Call[m.TenantMove]:
+    def move_tenant(self, name: str, body: m.MoveTarget, *, force: bool | None = None) -> Call[m.TenantMove]:
         """Starts moving a tenant to another shard. Nothing changes if it is on its way there, or is already there."""
-        return Call("PUT", "/api/tenants/{name}/move", {"name": name}, body=body)
+        return Call("PUT", "/api/tenants/{name}/move", {"name": name}, query={"force": force}, body=body)
 
     @Operation
     def resume_tenant(self, name: str, *, keep_tasks_paused: bool | None = None) -> Call[m.ResumedTenant]:

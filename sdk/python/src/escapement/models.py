@@ -7,9 +7,12 @@ AfterTrigger = TypedDict("AfterTrigger", {"condition": NotRequired["AfterConditi
     "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
     "facts": dict[str, str], "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "name": str,
-    "node": bool, "online": bool, "programs": list[str] | None, "running": int, "slots": int})
+    "node": bool, "online": bool, "problems": dict[str, str], "programs": list[str] | None, "running": int,
+    "slots": int})
 AgentAttempt = TypedDict("AgentAttempt", {"execution_id": str, "task_id": str, "unreachable": bool})
 AgentInput = TypedDict("AgentInput", {"executable": bool, "optional": bool, "path": str})
+AgentInputs = TypedDict("AgentInputs", {"items": "list[AgentInput]", "links": dict[str, str],
+    "next_cursor": str | None})
 AgentJoin = TypedDict("AgentJoin", {"key_digest": str, "name": str, "token": str})
 Alert = TypedDict("Alert", {"at_least": int, "figure": str, "limit": Any, "name": str, "over": str, "queue": str | None,
     "raised": "list[RaisedAlert]", "spreads": int, "tasks": "TaskScope", "updated_at": str, "updated_by": str,
@@ -31,7 +34,8 @@ ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": 
     "decided_at": str, "decision": str, "digest": str, "execution_id": str})
 ApprovalDigests = TypedDict("ApprovalDigests", {"artifacts": str, "definition": str, "parameters": str})
 Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bool, "execution_id": str,
-    "item": int | None, "junit": bool, "latest": bool, "path": str, "sha256": str, "step": str | None})
+    "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None], "path": str, "sha256": str,
+    "step": str | None})
 Attempt = TypedDict("Attempt", {"cpu_seconds": float | None, "error": str | None, "failure": "Failure | None",
     "finished_at": str | None, "host": NotRequired[str | None], "is_unreachable": NotRequired[bool], "number": int,
     "outcome": str | None, "peak_memory_bytes": int | None, "started_at": str, "worker": str})
@@ -81,10 +85,10 @@ Cluster = TypedDict("Cluster", {"leader": int | None, "majority": bool, "master_
 CompletionReport = TypedDict("CompletionReport", {"error": NotRequired[str | None],
     "failed_items": NotRequired[list[Any] | None], "failure": NotRequired["ReportedFailure | None"], "lease_token": str,
     "outcome": "CompletionOutcome", "result": NotRequired[Any], "retry_after": NotRequired[str | None]})
-ContainerAction = TypedDict("ContainerAction", {"command": NotRequired[list[str]], "entrypoint": NotRequired[list[str]],
-    "env": NotRequired[dict[str, str]], "image": str, "kill_grace": NotRequired[str | None],
-    "limits": NotRequired["Limits"], "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"],
-    "type": Literal['container']})
+ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[str]], "command": NotRequired[list[str]],
+    "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
+    "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
+    "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "queue_depth": int, "running": int, "workers": int})
@@ -185,7 +189,6 @@ LimitCapacity = TypedDict("LimitCapacity", {"max_concurrent": NotRequired[int], 
 Limits = TypedDict("Limits", {"cpu_time": NotRequired[str | None], "memory": NotRequired[int | None],
     "open_files": NotRequired[int | None], "output": NotRequired[int | None], "processes": NotRequired[int | None]})
 ListAgent = TypedDict("ListAgent", {"items": "list[Agent]", "next_cursor": NotRequired[str | None]})
-ListAgentInput = TypedDict("ListAgentInput", {"items": "list[AgentInput]", "next_cursor": NotRequired[str | None]})
 ListAlert = TypedDict("ListAlert", {"items": "list[Alert]", "next_cursor": NotRequired[str | None]})
 ListApiKey = TypedDict("ListApiKey", {"items": "list[ApiKey]", "next_cursor": NotRequired[str | None]})
 ListApproval = TypedDict("ListApproval", {"items": "list[Approval]", "next_cursor": NotRequired[str | None]})
@@ -401,7 +404,8 @@ TenantList = TypedDict("TenantList", {"items": "list[Tenant]", "next_cursor": No
 TenantLoad = TypedDict("TenantLoad", {"fires_per_hour": int | None, "open_executions": int, "stored_bytes": int,
     "tasks": int, "timers": int})
 TenantMove = TypedDict("TenantMove", {"attempts_on_source": int, "copied_events": int, "epoch": int, "events": int,
-    "phase": "TenantPhase", "problem": str | None, "shard": str, "source": str | None, "target": str | None})
+    "phase": "TenantPhase", "problem": str | None, "shard": str, "source": str | None, "target": str | None,
+    "warnings": NotRequired[list[str]]})
 TestCase = TypedDict("TestCase", {"attempts": int, "duration_ms": int | None, "execution_id": str,
     "matrix": dict[str, Any] | None, "message": str | None, "name": str, "scheduled_at": str, "status": "TestStatus",
     "step": str | None})

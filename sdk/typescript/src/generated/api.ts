@@ -3156,6 +3156,10 @@ export interface components {
             node: boolean;
             /** @description Whether the leader receives its heartbeats, whatever its condition. */
             online: boolean;
+            /** @description Its problems, each with a description: `blocked` and `unresponsive`, which keep work from it, and `duplicated`. */
+            problems: {
+                [key: string]: string;
+            };
             /** @description The programs that it allows; null for any. */
             programs: string[] | null;
             /**
@@ -3197,6 +3201,17 @@ export interface components {
             optional: boolean;
             /** @description Its path below `ESCAPEMENT_ARTIFACTS`. */
             path: string;
+        };
+        /** @description The artifacts of earlier steps. */
+        AgentInputs: {
+            /** @description The files. */
+            items: components["schemas"]["AgentInput"][];
+            /** @description The targets of the symbolic links, by path. */
+            links: {
+                [key: string]: string;
+            };
+            /** @description Always null. */
+            next_cursor: string | null;
         };
         /** @description A request to register an agent. */
         AgentJoin: {
@@ -3440,6 +3455,8 @@ export interface components {
             junit: boolean;
             /** @description Whether that is the execution's latest attempt, whose artifacts later steps get. */
             latest: boolean;
+            /** @description Its target, if it is a symbolic link. Its content is then empty. */
+            link?: string | null;
             /**
              * @description Its path below the program's working directory.
              * @example dist/app.tar.gz
@@ -3975,6 +3992,8 @@ export interface components {
         };
         /** @description Runs a container on a host that allows its image. */
         ContainerAction: {
+            /** @description Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`. */
+            artifacts?: string[];
             /** @description The command and its arguments. Default: the image's. */
             command?: string[];
             /** @description Replaces the image's entry point, and with it the image's command. */
@@ -4788,7 +4807,8 @@ export interface components {
             /** @description The execution of its latest event. */
             execution_id: string | null;
             /**
-             * @description `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent` or `unreachable`.
+             * @description `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
+             *     `blocked` or `shard`.
              * @example failure
              */
             kind: string;
@@ -5091,6 +5111,10 @@ export interface components {
                 node: boolean;
                 /** @description Whether the leader receives its heartbeats, whatever its condition. */
                 online: boolean;
+                /** @description Its problems, each with a description: `blocked` and `unresponsive`, which keep work from it, and `duplicated`. */
+                problems: {
+                    [key: string]: string;
+                };
                 /** @description The programs that it allows; null for any. */
                 programs: string[] | null;
                 /**
@@ -5103,20 +5127,6 @@ export interface components {
                  * @description Maximum concurrent attempts; 0 while it is stopped.
                  */
                 slots: number;
-            }[];
-            /** @description Pass as `cursor` to get the next page; null on the last page. */
-            next_cursor?: string | null;
-        };
-        /** @description A page of a list. */
-        List_AgentInput: {
-            /** @description The items on this page. */
-            items: {
-                /** @description Whether it is executable. */
-                executable: boolean;
-                /** @description Whether the program starts without it if it is unavailable. */
-                optional: boolean;
-                /** @description Its path below `ESCAPEMENT_ARTIFACTS`. */
-                path: string;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -5277,6 +5287,8 @@ export interface components {
                 junit: boolean;
                 /** @description Whether that is the execution's latest attempt, whose artifacts later steps get. */
                 latest: boolean;
+                /** @description Its target, if it is a symbolic link. Its content is then empty. */
+                link?: string | null;
                 /**
                  * @description Its path below the program's working directory.
                  * @example dist/app.tar.gz
@@ -7932,6 +7944,8 @@ export interface components {
             source: string | null;
             /** @description The target, during a move and in the response to a request for one. */
             target: string | null;
+            /** @description In the response to a request for a move: what may not work on the target. */
+            warnings?: string[];
         };
         /**
          * @description How far a tenant's last move is.
@@ -8575,7 +8589,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["List_AgentInput"];
+                    "application/json": components["schemas"]["AgentInputs"];
                 };
             };
             /** @description The agent does not hold the execution */
@@ -9894,6 +9908,8 @@ export interface operations {
             query?: {
                 /** @description `local`: back up this node's state, even without a leader */
                 consistency?: string;
+                /** @description Includes the output and artifacts of attempts. Every node that has some must be up */
+                files?: boolean;
             };
             header?: never;
             path?: never;
@@ -10768,7 +10784,10 @@ export interface operations {
     };
     cancel_execution: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Ends its attempts on hosts at once, although they may still be running. Requires the role admin */
+                force?: boolean;
+            };
             header?: {
                 /** @description Deduplicates retries of the request for one hour */
                 "Idempotency-Key"?: string | null;
@@ -15391,7 +15410,10 @@ export interface operations {
     };
     move_tenant: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Continues without the artifacts that open runs need, if they cannot be sent */
+                force?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The tenant's name, as in its tokens */

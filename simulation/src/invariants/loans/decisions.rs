@@ -19,8 +19,9 @@ use crate::invariants::task_history::TaskHistory;
 use crate::offline::{CLOCK_OFFSET_MAX_MS, SLOTS};
 use crate::profile::LATENESS_MS;
 
-/// How long a starting agent waits for the cluster before it decides anything, in ms.
-const FIRST_CONTACT_MS: i64 = 3_000;
+/// How long a starting agent may wait before it decides anything, in ms: for the cluster, for its predecessor to respond,
+/// and for the cluster again.
+const FIRST_CONTACT_MS: i64 = 23_000;
 
 /// The data that the decisions under one loan are checked against.
 struct DecisionChecker<'a> {

@@ -20,6 +20,8 @@ use escapement_domain::timestamp::Timestamp;
 use self::model::{LentModel, LoanModel, TaskLoans, task_loans};
 use super::task_history::{Settlement, TaskHistories, TaskHistory};
 use crate::evidence::{Attempt, Evidence, Violation};
+use crate::hosts::witnessed_host;
+use crate::offline::CLOCK_OFFSET_MAX_MS;
 
 /// The violations so far.
 #[derive(Default)]
@@ -97,6 +99,17 @@ fn check_occurrence(
         describe(if is_returned { "has an outcome, but was returned" } else { "has no outcome" })
     });
     let is_recorded = task.started.contains(&(execution, token));
+    let is_unknown =
+        !is_recorded && outcome.is_some_and(|it| matches!(it.event, Event::TaskScheduled { .. }));
+    // Only a write-off, a restore or a damaged ledger explains that, and simulations have only the last.
+    let mut damage = evidence
+        .host_outages
+        .iter()
+        .filter(|it| it.is_damage && witnessed_host(it.host).as_ref() == Some(&loan.host));
+    if is_unknown && damage.any(|it| evidence.world_time(at) <= it.until.cast_signed() + CLOCK_OFFSET_MAX_MS)
+    {
+        return;
+    }
     found.require(is_recorded == start.is_some(), "lent-outcome", || {
         describe(if is_recorded {
             "is recorded as started, but never was"
@@ -104,9 +117,6 @@ fn check_occurrence(
             "started without a record"
         })
     });
-    // Only a write-off, a restore or a damaged ledger explains that, and no simulation has one.
-    let is_unknown =
-        !is_recorded && outcome.is_some_and(|it| matches!(it.event, Event::TaskScheduled { .. }));
     found.require(!is_unknown, "lent-outcome", || describe("has an unknown outcome"));
     let is_in_time =
         start.zip(loan.ended).is_none_or(|(start, (end, _))| start.started <= evidence.committed_at(end));

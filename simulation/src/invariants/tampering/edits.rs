@@ -83,7 +83,7 @@ pub(super) fn grant_after(evidence: &mut Evidence, of: impl Fn(&Event) -> bool) 
     else {
         return false;
     };
-    let event = Event::TaskStarted { task, execution, attempt: 9, holder };
+    let event = Event::TaskStarted { task, execution, attempt: 9, holder, token_offset: 0 };
     evidence.records.insert(place + 1, Record { event, ..record });
     true
 }

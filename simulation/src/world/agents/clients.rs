@@ -12,7 +12,7 @@ use crate::rng::SimRng;
 use crate::world::World;
 
 /// The number of tasks, including the fixed ones.
-const TASKS: usize = 8;
+const TASKS: usize = 10;
 /// The mean pause between two requests, in ms.
 const PAUSE_MS: u64 = 400;
 

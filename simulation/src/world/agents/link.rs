@@ -7,8 +7,12 @@ use std::rc::Rc;
 
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_domain::agent::AgentId;
-use escapement_domain::agent::protocol::{SyncRequest, SyncResponse};
+use escapement_domain::agent::protocol::{HostRequest, HostResponse, SyncRequest, SyncResponse};
+use escapement_domain::codec::{self, Since};
+use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
+use escapement_domain::record::Hash;
+use escapement_domain::replica::Replica;
 use escapement_service::agents::LocalCluster;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -38,15 +42,22 @@ pub(super) enum Partition {
     Silent,
     /// Only responses vanish, so the leader receives heartbeats that the agent cannot count on.
     Responses,
+    /// A node responds that has started without its data.
+    EmptyNode,
 }
 
-type Exchange = (SyncRequest, oneshot::Sender<Result<SyncResponse, SyncError>>);
+type Exchange = (HostRequest, oneshot::Sender<Result<HostResponse, SyncError>>);
 
 /// The agent's end of a link. A port must be `Send`, which the world is not.
 pub(super) struct LinkPort(mpsc::UnboundedSender<Exchange>);
 
 impl Cluster for LinkPort {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        let response = self.exchange(request.into());
+        Box::pin(async { Ok(response.await?.sync) })
+    }
+
+    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let (reply, response) = oneshot::channel();
         // If the link is gone, so is `reply`.
         let _ = self.0.send((request, reply));
@@ -59,7 +70,7 @@ impl Cluster for LinkPort {
 /// The link of one host.
 pub(super) struct Link {
     world: Rc<World>,
-    agent: AgentId,
+    pub(super) agent: AgentId,
     node: Cell<Option<NodeId>>,
     pub(super) partition: Cell<Option<Partition>>,
 }
@@ -84,16 +95,19 @@ impl Link {
         (link, LinkPort(port))
     }
 
-    async fn exchange(&self, request: SyncRequest) -> Option<Result<SyncResponse, SyncError>> {
+    async fn exchange(&self, request: HostRequest) -> Option<Result<HostResponse, SyncError>> {
         let home = self.world.home(TENANT);
         let is_moved = self.world.context.draw(|rng| rng.per_mille(MOVED_PER_MILLE));
         let current = self.node.get().filter(|node| !is_moved && home.is_member_awake(*node));
         self.node.set(current.or_else(|| home.random_node(true)));
         let node = self.node.get();
         self.travel(&[Partition::Silent]).await?;
+        if self.partition.get() == Some(Partition::EmptyNode) {
+            return Some(Err(self.refusal_of_empty_node()));
+        }
         let (number, name) = self.agent.clone();
         let sync = move |service, tenant| {
-            async move { LocalCluster::new(service, (tenant, name)).sync(request).await }.boxed_local()
+            async move { LocalCluster::new(service, (tenant, name)).exchange(request).await }.boxed_local()
         };
         let response = if home.shard.is_some() {
             home.call_in_stay(node?, TENANT, SILENCE_MS, sync).await
@@ -105,6 +119,18 @@ impl Link {
         }
         self.travel(&[Partition::Silent, Partition::Responses]).await?;
         response
+    }
+
+    /// As the HTTP layer decides it, for a key that the node does not know.
+    fn refusal_of_empty_node(&self) -> SyncError {
+        let request = Request::AdoptFormat { version: codec::VERSION, since: Since };
+        let command = Command { stamp: self.world.context.wall().into(), origin: Origin::Scheduler, request };
+        let mut empty = Replica::default();
+        empty.apply(1, &command, &mut Vec::new());
+        match empty.has_revoked(&self.agent, Hash::of(self.agent.1.as_bytes())) {
+            true => SyncError::Rejected("revoked".into()),
+            false => SyncError::Unavailable("unknown agent".into()),
+        }
     }
 
     /// Carries one message. Returns `None` when its connection fails.

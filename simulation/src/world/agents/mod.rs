@@ -13,7 +13,7 @@ mod supervisors;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_actors::agent::{self, AgentDependencies};
+use escapement_actors::agent::{self, AgentDependencies, Supervisors as _};
 use escapement_domain::agent::{AgentId, AgentReport, Labels};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
@@ -44,6 +44,11 @@ const REQUEST_TIMEOUT_MS: u64 = 3_000;
 const RETRY_DELAY_MS: u64 = 300;
 /// A fault after which the leader records the host as offline, in ms. It outlasts every loan.
 const OUTAGE_MS: u64 = 75_000;
+/// How long the cluster takes to end an attempt that is stuck, in ms.
+const STUCK_MS: u64 = 30_000;
+/// The longest life of a clone, in ms. After longer, it would replace an original that cannot reach the cluster.
+const CLONE_MS: u64 = 9_000;
+const HOUR_MS: i64 = 3_600_000;
 
 /// Starts the hosts and their client.
 pub(super) fn start(world: &Rc<World>) {
@@ -105,7 +110,15 @@ async fn run_host(world: Rc<World>, number: u64) {
         return world
             .violate("acknowledged", format!("host {number} joined, but its tenant is not in the log"));
     };
-    let supervisors = HostSupervisors::new(&world.context, &world.target, witness_id(number));
+    let clock = HostClock::new(&world.context, offline::clock_offset_ms(number));
+    let stuck_until_ms = world.settings.active_ms.saturating_sub(STUCK_MS);
+    let supervisors = HostSupervisors::new(
+        &world.context,
+        &world.target,
+        witness_id(number),
+        clock.clone(),
+        stuck_until_ms,
+    );
     world.agent_hosts.borrow_mut().push(supervisors.clone());
     let (link, port) = Link::open(&world, id);
     let offers =
@@ -117,7 +130,7 @@ async fn run_host(world: Rc<World>, number: u64) {
         cluster: Arc::new(port),
         supervisors: Arc::new(supervisors.clone()),
         ledger: Arc::new(supervisors.clone()),
-        clock: Arc::new(HostClock::new(&world.context, offline::clock_offset_ms(number))),
+        clock: Arc::new(clock),
         entropy: Arc::new(world.context.clone()),
         report,
     };
@@ -150,20 +163,37 @@ enum HostFault {
     /// The agent stops gracefully.
     Stop,
     Reboot,
+    /// The host boots from a snapshot that has none of its attempts.
+    Revert,
+    /// The agent restarts with a damaged ledger.
+    Damage,
+    /// A copy of the agent starts on another machine.
+    Clone,
+    FullDisk,
+    /// The wall clock is ahead by this many ms.
+    ClockJump(i64),
 }
 
 /// The number of partitions at the start of [`FAULTS`].
-const PARTITION_KINDS: usize = 3;
-const FAULTS: [HostFault; 9] = [
+const PARTITION_KINDS: usize = 4;
+const FAULTS: [HostFault; 17] = [
     HostFault::Partition(Partition::Refused),
     HostFault::Partition(Partition::Silent),
     HostFault::Partition(Partition::Responses),
+    HostFault::Partition(Partition::EmptyNode),
     HostFault::Pause,
     HostFault::Drain,
     HostFault::Crash,
     HostFault::Crash,
     HostFault::Stop,
     HostFault::Reboot,
+    HostFault::Revert,
+    HostFault::Damage,
+    HostFault::Clone,
+    HostFault::FullDisk,
+    HostFault::ClockJump(HOUR_MS),
+    HostFault::ClockJump(-30 * 24 * HOUR_MS),
+    HostFault::ClockJump(365 * 24 * HOUR_MS),
 ];
 
 /// A series of faults of one host.
@@ -210,6 +240,11 @@ impl AgentHost {
 
     /// Runs one process of the agent under faults. Returns when the next one must start.
     async fn run_agent(&self, mix: &FaultMix) {
+        if self.supervisors.is_damaged() {
+            let (host, now) = (witness_id(self.number), self.world.context.now());
+            let outage = HostOutage { host, from: now, until: now, is_partition: false, is_damage: true };
+            self.world.host_outages.borrow_mut().push(outage);
+        }
         let stop = CancellationToken::new();
         let (world, running) = (self.world.clone(), agent::run(self.dependencies.clone(), stop.clone()));
         let process = Process::start(async move {
@@ -236,14 +271,56 @@ impl AgentHost {
                     self.endure(span_ms).await;
                     return process.kill().await;
                 }
-                HostFault::Crash | HostFault::Reboot => {
+                HostFault::Clone => self.run_clone(span_ms.min(CLONE_MS)).await,
+                HostFault::FullDisk => {
+                    self.supervisors.set_full(true);
+                    self.endure(span_ms).await;
+                    self.supervisors.set_full(false);
+                }
+                HostFault::ClockJump(ms) => {
+                    self.supervisors.clock.jump(ms);
+                    self.endure(span_ms).await;
+                    self.supervisors.clock.jump(0);
+                }
+                HostFault::Crash | HostFault::Reboot | HostFault::Revert | HostFault::Damage => {
                     process.kill().await;
-                    if matches!(fault, HostFault::Reboot) {
+                    if matches!(fault, HostFault::Reboot | HostFault::Revert) {
                         self.supervisors.reboot();
+                    }
+                    match fault {
+                        HostFault::Revert => self.supervisors.revert(),
+                        HostFault::Damage => self.supervisors.damage(),
+                        _ => {}
                     }
                     return self.endure(span_ms).await;
                 }
             }
+        }
+    }
+
+    /// Runs a copy of an agent that the cluster serves. The copy has no loans: one that cannot reach the cluster may start
+    /// them too.
+    async fn run_clone(&self, span_ms: u64) {
+        let is_served = {
+            let home = self.world.home(TENANT);
+            let (ledger, name) = (home.ledger.borrow(), self.link.agent.1.clone());
+            let instances =
+                ledger.state().tenant_number(TENANT).and_then(|it| ledger.state().instances(&(it, name)));
+            instances.is_some_and(|it| it.takes_work() && it.current().lock == self.supervisors.lock())
+        };
+        let (supervisors, (_, port)) =
+            (self.supervisors.cloned(), Link::open(&self.world, self.link.agent.clone()));
+        let dependencies = AgentDependencies {
+            cluster: Arc::new(port),
+            supervisors: Arc::new(supervisors.clone()),
+            ledger: Arc::new(supervisors.clone()),
+            ..self.dependencies.clone()
+        };
+        if is_served {
+            let process = Process::start(agent::run(dependencies, CancellationToken::new()).map(drop));
+            self.endure(span_ms).await;
+            process.kill().await;
+            supervisors.reboot();
         }
     }
 
@@ -263,11 +340,12 @@ impl AgentHost {
         context.note(&[70, number, index as u64, span_ms], || {
             format!("host {number}: {fault:?} for {span_ms} ms")
         });
-        if !matches!(fault, HostFault::Drain) {
+        if !matches!(fault, HostFault::Drain | HostFault::Clone | HostFault::ClockJump(_)) {
             let (host, from) = (witness_id(number), context.now());
             let until = self.world.settings.active_ms.min(from + span_ms);
             let is_partition = matches!(fault, HostFault::Partition(_));
-            self.world.host_outages.borrow_mut().push(HostOutage { host, from, until, is_partition });
+            let outage = HostOutage { host, from, until, is_partition, is_damage: false };
+            self.world.host_outages.borrow_mut().push(outage);
         }
         (fault, span_ms)
     }

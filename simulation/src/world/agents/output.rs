@@ -9,6 +9,7 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::protocol::AttemptId;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::NodeId;
+use escapement_domain::timestamp::Span;
 use escapement_service::executions::service::LogQuery;
 use futures::FutureExt;
 
@@ -51,6 +52,9 @@ impl World {
             });
             let stored = page.await.map(|page| {
                 let lines = page.map_err(|error| error.to_string())?.items.into_iter();
+                // Output expires by its times. A line with one that follows the host's clock counts as missing.
+                let lines =
+                    lines.filter(|line| line.at.0.abs_diff(self.context.wall().0) < Span::hours(24).0);
                 Ok(lines.filter(|line| line.stream == LineStream::Stdout).map(|line| line.text).collect())
             });
             let stored: Result<String, String> = stored.unwrap_or_else(|| Err("no response".into()));

@@ -1,14 +1,15 @@
 //! A simulated host's journal, ledger and supervisors. All outlive its agent.
 //!
-//! Invariants: an attempt ends at its deadline or timeout, whatever the agent does. A reboot ends every running
+//! Invariants: an attempt ends at its deadline or timeout, whatever the agent does, unless it is stuck. A reboot ends every running
 //! attempt as lost, and keeps the journal and the ledger. Does not contain: artifacts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::agent::{Ledger, LocalAttempt, Supervisors};
+use escapement_actors::ports::Clock as _;
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
@@ -23,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::clock::HostClock;
 use crate::definitions::Behaviour;
 use crate::evidence::Ended;
 use crate::world::context::SimContext;
@@ -34,6 +36,8 @@ const DRIFT_MAX_PPM: u64 = 500;
 const STOPS_WITHIN_MS: u64 = 300;
 /// The longest time that a killed job takes to exit, in ms.
 const KILLED_WITHIN_MS: u64 = 50;
+/// Attempts per thousand that are stuck at their timeout, so that only a kill ends them.
+const STUCK_PER_MILLE: u64 = 300;
 /// The range of the pause between two bursts of output, in ms.
 const OUTPUT_GAP_MS: (u64, u64) = (100, 1_500);
 /// Chunks in one burst, and in one upload. Uploads are small, so that long output takes several.
@@ -52,6 +56,7 @@ pub(in crate::world) struct HostSupervisors {
     target: Target,
     /// The host's identity at the witness.
     node: NodeId,
+    pub(super) clock: HostClock,
     drift_ppm: i64,
     disk: Arc<Mutex<Journal>>,
     changed: Arc<Notify>,
@@ -60,6 +65,13 @@ pub(in crate::world) struct HostSupervisors {
 #[derive(Default)]
 struct Journal {
     booted: Duration,
+    /// Changes with each boot.
+    lock: u64,
+    is_full: bool,
+    /// No attempt gets stuck after this time, in ms.
+    stuck_until_ms: u64,
+    /// The entries of the ledger that fail their checksum.
+    damaged: BTreeSet<TaskId>,
     entries: BTreeMap<AttemptId, Entry>,
     /// How many chunks each attempt wrote, including forgotten attempts.
     written: BTreeMap<AttemptId, u64>,
@@ -73,14 +85,54 @@ struct Entry {
     cancel: CancellationToken,
     kill: CancellationToken,
     output: Vec<Chunk>,
+    is_stuck: bool,
     end: Option<AgentEnd>,
 }
 
 impl HostSupervisors {
-    pub(super) fn new(context: &SimContext, target: &Target, node: NodeId) -> Self {
+    pub(super) fn new(
+        context: &SimContext,
+        target: &Target,
+        node: NodeId,
+        clock: HostClock,
+        stuck_until_ms: u64,
+    ) -> Self {
         let drift_ppm = context.draw(|rng| rng.around(DRIFT_MAX_PPM));
-        let (disk, changed) = Default::default();
-        Self { context: context.clone(), target: target.clone(), node, drift_ppm, disk, changed }
+        let disk = Arc::new(Mutex::new(Journal { stuck_until_ms, ..Journal::default() }));
+        Self {
+            context: context.clone(),
+            target: target.clone(),
+            node,
+            clock,
+            drift_ppm,
+            disk,
+            changed: Arc::default(),
+        }
+    }
+
+    /// Another machine with an empty journal.
+    pub(super) fn cloned(&self) -> Self {
+        let journal = Journal { lock: u64::MAX, ..Journal::default() };
+        Self { disk: Arc::new(Mutex::new(journal)), changed: Arc::default(), ..self.clone() }
+    }
+
+    /// Resets the journal to a snapshot from before its attempts.
+    pub(super) fn revert(&self) {
+        self.disk.lock().entries.clear();
+    }
+
+    /// Damages every entry of the ledger.
+    pub(super) fn damage(&self) {
+        let mut disk = self.disk.lock();
+        disk.damaged = disk.ledger.keys().copied().collect();
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        !self.disk.lock().damaged.is_empty()
+    }
+
+    pub(super) fn set_full(&self, is_full: bool) {
+        self.disk.lock().is_full = is_full;
     }
 
     /// How many chunks an attempt wrote, if it ran here.
@@ -98,7 +150,9 @@ impl HostSupervisors {
     pub(super) fn reboot(&self) {
         let ids: Vec<AttemptId> = self.disk.lock().entries.keys().copied().collect();
         ids.into_iter().for_each(|id| self.finish(id, Ended::Died, None));
-        self.disk.lock().booted = self.context.elapsed();
+        let mut disk = self.disk.lock();
+        disk.booted = self.context.elapsed();
+        disk.lock = disk.lock.wrapping_add(1);
     }
 
     fn with_running<T>(&self, id: AttemptId, work: impl FnOnce(&mut Entry) -> T) -> Option<T> {
@@ -109,7 +163,8 @@ impl HostSupervisors {
     fn finish(&self, id: AttemptId, how: Ended, outcome: Option<AttemptOutcome>) {
         let finished_at = self.context.wall();
         self.with_running(id, |entry| {
-            entry.guard.end(how);
+            // The cluster records a timeout for it.
+            entry.guard.end(if entry.is_stuck { Ended::Failed } else { how });
             entry.kill.cancel();
             entry.end = Some(outcome.map_or(AgentEnd::Lost, |outcome| {
                 AgentEnd::Finished(Box::new(AttemptResult { finished_at, outcome, ..entry.result.clone() }))
@@ -119,7 +174,7 @@ impl HostSupervisors {
     }
 
     fn write(&self, id: AttemptId) {
-        let (at, count) = (self.context.wall(), self.context.draw(|rng| rng.between(1, BURST_CHUNKS_MAX)));
+        let (at, count) = (self.clock.now(), self.context.draw(|rng| rng.between(1, BURST_CHUNKS_MAX)));
         let written = self.with_running(id, |entry| {
             for _ in 0..count {
                 let text = chunk_text(id, entry.output.len() as u64);
@@ -165,13 +220,27 @@ impl HostSupervisors {
                 sleep(Duration::from_millis(gap)).await;
             }
         };
+        let timeout = async {
+            sleep(order.timeout.into()).await;
+            let may_stick = self.context.now() < self.disk.lock().stuck_until_ms;
+            if may_stick && self.context.draw(|rng| rng.per_mille(STUCK_PER_MILLE)) {
+                self.with_running(id, |entry| entry.is_stuck = true);
+                std::future::pending::<()>().await;
+            }
+        };
+        let work = async {
+            sleep(Duration::from_millis(takes_ms)).await;
+            if self.with_running(id, |entry| entry.is_stuck) == Some(true) {
+                std::future::pending::<()>().await;
+            }
+        };
         let (how, outcome) = tokio::select! {
             biased;
             () = after(kill, killed_ms) => (Ended::Killed, None),
             () = self.expired(id) => (Ended::Killed, None),
             () = after(cancel, stops_ms) => (Ended::Stopped, Some(AttemptOutcome::Cancelled)),
-            () = sleep(order.timeout.into()) => (Ended::Failed, Some(AttemptOutcome::TimedOut)),
-            () = sleep(Duration::from_millis(takes_ms)) => if fails {
+            () = timeout => (Ended::Failed, Some(AttemptOutcome::TimedOut)),
+            () = work => if fails {
                 (Ended::Failed, Some(AttemptOutcome::Failed(Failure::new("the job says no"))))
             } else {
                 (Ended::Succeeded, Some(AttemptOutcome::Succeeded(None)))
@@ -185,16 +254,29 @@ impl HostSupervisors {
 
 impl Ledger for HostSupervisors {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
-        self.disk.lock().ledger.iter().map(|(task, entry)| (*task, Ok(entry.clone()))).collect()
+        let disk = self.disk.lock();
+        let read = |task, entry: &Vec<u8>| {
+            if disk.damaged.contains(task) {
+                Err(io::ErrorKind::InvalidData.into())
+            } else {
+                Ok(entry.clone())
+            }
+        };
+        disk.ledger.iter().map(|(task, entry)| (*task, read(task, entry))).collect()
     }
 
     fn store(&self, task: TaskId, entry: &[u8]) -> io::Result<()> {
-        self.disk.lock().ledger.insert(task, entry.to_vec());
+        self.check()?;
+        let mut disk = self.disk.lock();
+        disk.damaged.remove(&task);
+        disk.ledger.insert(task, entry.to_vec());
         Ok(())
     }
 
     fn remove(&self, task: TaskId) -> io::Result<()> {
-        self.disk.lock().ledger.remove(&task);
+        let mut disk = self.disk.lock();
+        disk.damaged.remove(&task);
+        disk.ledger.remove(&task);
         Ok(())
     }
 }
@@ -217,6 +299,7 @@ impl Supervisors for HostSupervisors {
     }
 
     fn start(&self, id: AttemptId, order: EncodedOrder, deadline: Option<Duration>) -> io::Result<()> {
+        self.check()?;
         let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("order", &order.0).map_err(io::Error::other)?;
         let (execution, token) = id;
         let Order { task, scheduled_at, attempt, .. } = order;
@@ -235,7 +318,8 @@ impl Supervisors for HostSupervisors {
         let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
         // The runtime owns the task, so it does not die with the agent's process.
         tokio::spawn(self.clone().supervise(id, order, cancel.clone(), kill.clone()));
-        let entry = Entry { guard, result, deadline, cancel, kill, output: Vec::new(), end: None };
+        let entry =
+            Entry { guard, result, deadline, cancel, kill, output: Vec::new(), is_stuck: false, end: None };
         self.disk.lock().entries.insert(id, entry);
         Ok(())
     }
@@ -266,5 +350,13 @@ impl Supervisors for HostSupervisors {
     fn changed(&self) -> BoxFuture<'static, ()> {
         let changed = self.changed.clone();
         Box::pin(async move { changed.notified().await })
+    }
+
+    fn check(&self) -> io::Result<()> {
+        if self.disk.lock().is_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    fn lock(&self) -> Option<u64> {
+        Some(self.disk.lock().lock)
     }
 }

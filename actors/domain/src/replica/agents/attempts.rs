@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use crate::agent::instance::Acceptance;
 use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
-use crate::command::AttemptResult;
+use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::RequeueCause;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{Execution, Holder};
@@ -28,7 +29,7 @@ impl Replica {
             && !planted::has(Bug::ReplacedBoundAttempt)
     }
 
-    fn attempt_on_agent(&self, id: AttemptId) -> Option<(Arc<Execution>, AgentId, HeldAttempt)> {
+    pub(super) fn attempt_on_agent(&self, id: AttemptId) -> Option<(Arc<Execution>, AgentId, HeldAttempt)> {
         let open =
             self.executions.get(&id.0).filter(|open| open.grant().is_some_and(|it| it.token == id.1))?;
         let agent = open.agent()?;
@@ -59,6 +60,14 @@ impl ApplyContext<'_> {
                     let result =
                         AttemptResult { execution, tenant: open.tenant, token, ..(**result).clone() };
                     self.conclude(&open, execution_rules::report(&open, &result, self.at));
+                    self.continue_after(&open);
+                }
+                // Its host has killed it, as it was asked to.
+                Some(AgentEnd::Lost)
+                    if matches!(self.replica.acceptance(&open), Some(Acceptance::Overdue(_))) =>
+                {
+                    self.record_contact((execution, token), true);
+                    self.conclude(&open, self.ended_by_cluster(&open, AttemptOutcome::TimedOut));
                     self.continue_after(&open);
                 }
                 Some(AgentEnd::Lost) => self.take_from_agent(&open, token),
@@ -116,7 +125,7 @@ impl ApplyContext<'_> {
         self.continue_after(open);
     }
 
-    fn record_contact(&mut self, id: AttemptId, is_reachable: bool) {
+    pub(super) fn record_contact(&mut self, id: AttemptId, is_reachable: bool) {
         let Some((open, (_, name), held)) = self.replica.attempt_on_agent(id) else { return };
         if held.is_unreachable == is_reachable {
             let (task, (execution, token)) = (open.task, id);

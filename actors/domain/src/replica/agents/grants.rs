@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::agent::{Agent, AgentId, HostRequirement, HostSelector, IfOffline};
+use crate::agent::{Agent, AgentEvent, AgentId, HostRequirement, HostSelector, IfOffline};
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder};
-use crate::identifier::TenantId;
+use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::GRANTS_PER_COMMAND_MAX;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::chains::ended_without_worker;
 use crate::replica::placement::HostLane;
+use crate::timestamp::Timestamp;
 
 /// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
 /// that it fails with the host's reason instead of waiting.
@@ -44,6 +45,14 @@ impl Replica {
     /// Whether `if_offline: skip` applies to a new execution.
     pub(in crate::replica) fn skips_for_host(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
         needs.if_offline == IfOffline::Skip && self.queue.available_hosts(tenant, needs).next().is_none()
+    }
+
+    /// Until when the original of a restored or imported tenant may run an execution on another host. A bound one needs no
+    /// wait, because its host starts no attempt beside an earlier one.
+    fn end_of_original(&self, open: &Execution) -> Option<Timestamp> {
+        let restored_at = self.restored_at(open.tenant)?;
+        let may_run = open.scheduled_at <= restored_at && !open.rules.is_bound();
+        may_run.then(|| restored_at.plus(open.rules.silence_timeout()))
     }
 
     pub(in crate::replica) fn has_host_work(&self) -> bool {
@@ -91,9 +100,8 @@ impl ApplyContext<'_> {
             if self.cancel_if_owner_disabled(open.id) {
                 continue;
             }
-            if self.replica.is_past_failure_limit(&open) {
-                let cause = CancelCause::FailureLimit { since: Since };
-                self.record(open.tenant, execution_rules::stopped(&open, cause, None));
+            if self.stop_past_failure_limit(open.id) {
+                self.continue_after(&open);
                 continue;
             }
             let Some(name) = host else {
@@ -101,13 +109,25 @@ impl ApplyContext<'_> {
                 self.continue_after(&open);
                 continue;
             };
+            if let Some(until) = self.replica.end_of_original(&open).filter(|until| *until > self.at) {
+                let deferred =
+                    AgentEvent::Deferred { task: open.task, execution: open.id, until, since: Since };
+                self.record_agent(open.tenant, deferred);
+                continue;
+            }
             let attempt = open.attempts.saturating_add(1);
             let holder = Holder::Agent { name, lent: None, since: Since };
-            self.record(
-                open.tenant,
-                Event::TaskStarted { task: open.task, execution: open.id, attempt, holder },
-            );
+            self.record_attempt(open.tenant, open.task, open.id, attempt, holder);
         }
+    }
+
+    /// Cancels a queued execution if too many other hosts of its step have failed. Returns whether it did.
+    pub(super) fn stop_past_failure_limit(&mut self, execution: ExecutionId) -> bool {
+        let open = self.replica.executions.get(&execution);
+        let Some(open) = open.filter(|open| self.replica.is_past_failure_limit(open)) else { return false };
+        let cause = CancelCause::FailureLimit { since: Since };
+        self.record(open.tenant, execution_rules::stopped(open, cause, None));
+        true
     }
 
     fn without_host(&self, open: &Execution) -> Event {

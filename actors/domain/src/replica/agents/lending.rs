@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::agent::AgentEvent;
 use crate::agent::loan::{
-    Lent, LentDecision, LentOutcome, Loan, LoanChange, LoanEvent, LoanFact, LoanPlan, LoanRequest, Resumption,
+    CLOCK_ERROR_MAX, Lent, LentDecision, LentOutcome, Loan, LoanChange, LoanEvent, LoanFact, LoanPlan,
+    LoanRequest, Resumption,
 };
+use crate::agent::{AgentEvent, instance};
 use crate::codec::Since;
 use crate::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, SkipReason};
 use crate::execution::binding::Binding;
@@ -34,7 +35,10 @@ impl ApplyContext<'_> {
             LoanChange::Lend(plan) => self.lend(key, host, plan),
             LoanChange::Report { loan, outcomes } if held == Some(*loan) => {
                 check_limit("outcomes in one report", outcomes.len(), LENT_OUTCOMES_PER_REQUEST_MAX)?;
-                for outcome in outcomes {
+                // The host's clock may be ahead. It reports the others again.
+                let latest = self.at.plus(CLOCK_ERROR_MAX);
+                let settles_early = self.replica.format < instance::FORMAT;
+                for outcome in outcomes.iter().take_while(|outcome| outcome.at <= latest || settles_early) {
                     // A host reports without gaps, unless the cluster was restored from a backup.
                     self.settle_pending(
                         key,
@@ -47,7 +51,8 @@ impl ApplyContext<'_> {
             LoanChange::Return { loan, through, resumption } if held == Some(*loan) => {
                 self.take_back(key, *through, resumption);
             }
-            LoanChange::Report { .. } | LoanChange::Return { .. } => {}
+            LoanChange::Recall { loan, .. } if held == Some(*loan) => self.recall(key),
+            LoanChange::Report { .. } | LoanChange::Return { .. } | LoanChange::Recall { .. } => {}
         }
         Ok(Accepted::Done)
     }
@@ -163,7 +168,11 @@ impl ApplyContext<'_> {
             && instants.is_sorted_by(|earlier, later| earlier < later)
             && instants.len() <= self.replica.room_in_loan(task);
         if is_plausible && !self.is_outdated {
-            self.record_loan(key, LoanFact::Lent { host: host.clone(), instants, until, following });
+            let token_offset = self.replica.token_offset(key.0);
+            self.record_loan(
+                key,
+                LoanFact::Lent { host: host.clone(), instants, until, following, token_offset },
+            );
         }
     }
 
@@ -215,7 +224,7 @@ impl ApplyContext<'_> {
         let second = match outcome.decision {
             LentDecision::Started => {
                 let holder = Holder::Agent { name, lent, since: Since };
-                Event::TaskStarted { task, execution, attempt: 1, holder }
+                Event::TaskStarted { task, execution, attempt: 1, holder, token_offset: 0 }
             }
             LentDecision::Unknown => {
                 Event::TaskLost { task, execution, cause: RequeueCause::WorkerLost { token } }

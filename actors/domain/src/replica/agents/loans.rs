@@ -197,9 +197,10 @@ impl Replica {
     pub(super) fn evolve_loan(&mut self, record: &Record, event: &LoanEvent) {
         let Some(revision) = self.tasks.get(event.slot).map(|task| self.revision(task)) else { return };
         let Some(task) = self.tasks.get_mut(event.slot) else { return };
-        let (loans, token) = (&mut self.agents.loans, record.header.sequence);
+        let (loans, sequence) = (&mut self.agents.loans, record.header.sequence);
         let window = match &event.fact {
-            LoanFact::Lent { host, instants, until, following } => {
+            LoanFact::Lent { host, instants, until, following, token_offset } => {
+                let token = sequence + token_offset;
                 let loan = loans.entry(((task.tenant, host.clone()), task.id)).or_insert_with(|| {
                     Arc::new(Loan {
                         id: token,

@@ -4,6 +4,7 @@
 //!
 //! Does not contain: heartbeats. The leader keeps them in memory and proposes only changes of condition.
 
+mod acceptance;
 mod attempts;
 mod grants;
 mod lending;
@@ -16,12 +17,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use crate::agent::instance::{Acceptance, InstanceFact, Instances};
 use crate::agent::loan::Loan;
 use crate::agent::{
     Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, TOKEN_NAMES_SINCE, agent_id, node_host,
 };
 use crate::codec::Since;
-use crate::execution::state::Execution;
+use crate::execution::state::{Execution, Stage};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
@@ -41,6 +43,11 @@ pub struct Agents {
     /// The names of revoked agents, each with the digests of its latest keys.
     #[serde(with = "Since::<23>")]
     former: BTreeMap<AgentId, Vec<Hash>>,
+    #[serde(with = "Since::<23>")]
+    instances: BTreeMap<AgentId, Arc<Instances>>,
+    /// The running attempts of agents that have instances, by the execution's tenant.
+    #[serde(with = "Since::<23>")]
+    acceptances: BTreeMap<(TenantId, ExecutionId), Acceptance>,
 }
 
 impl Agents {
@@ -75,6 +82,17 @@ impl Agents {
         self.all.retain(|(owner, _), _| *owner != tenant);
         self.tokens.retain(|(owner, _), _| *owner != tenant);
         self.former.retain(|(owner, _), _| *owner != tenant);
+        self.instances.retain(|(owner, _), _| *owner != tenant);
+        self.acceptances.retain(|(owner, _), _| *owner != tenant);
+    }
+
+    pub(super) fn rewind(&mut self, back: &impl Fn(Timestamp) -> Timestamp) {
+        self.instances.values_mut().for_each(|instances| Arc::make_mut(instances).rewind(back));
+        for acceptance in self.acceptances.values_mut() {
+            if let Acceptance::Accepted { at, .. } | Acceptance::Overdue(at) = acceptance {
+                *at = back(*at);
+            }
+        }
     }
 
     fn get_mut(&mut self, id: &AgentId) -> Option<&mut Agent> {
@@ -151,7 +169,34 @@ impl Replica {
                 self.change_held(&id(name), *execution, |held| held.is_unreachable = !is_reachable);
             }
             AgentEvent::Loan(event) => self.evolve_loan(record, event),
+            AgentEvent::Instance { name, fact, .. } => self.evolve_instances(&id(name), record, fact),
+            AgentEvent::Acceptance { execution, name, is_overdue, .. } => {
+                let instance = self.instances(&id(name)).map_or(0, |instances| instances.current().id);
+                let acceptance =
+                    if *is_overdue { Acceptance::Overdue(at) } else { Acceptance::Accepted { at, instance } };
+                self.agents.acceptances.insert((tenant, *execution), acceptance);
+            }
+            AgentEvent::Deferred { execution, until, .. } => {
+                self.move_to(&record.event, *execution, Stage::Retrying { until: *until }, |_| {});
+            }
         }
+    }
+
+    fn evolve_instances(&mut self, id: &AgentId, record: &Record, fact: &InstanceFact) {
+        let known = self.agents.instances.remove(id).map(Arc::unwrap_or_clone);
+        match Instances::evolve(known, fact, record.header.sequence, record.header.at) {
+            Some(instances) => drop(self.agents.instances.insert(id.clone(), Arc::new(instances))),
+            // An older release starts attempts without accepting them.
+            None => {
+                let held: Vec<_> = self.attempts_of(id).map(|open| (open.tenant, open.id)).collect();
+                for key in held {
+                    if self.agents.acceptances.get(&key) == Some(&Acceptance::Offered) {
+                        self.agents.acceptances.remove(&key);
+                    }
+                }
+            }
+        }
+        self.update_host(id);
     }
 
     fn set_online(&mut self, id: &AgentId, is_online: bool, at: Timestamp) {
@@ -203,12 +248,14 @@ impl Replica {
     pub(super) fn update_host(&mut self, id: &AgentId) {
         if self.agents.get(id).is_some_and(|agent| agent.is_revoked && agent.held.is_empty()) {
             self.agents.all.remove(id);
+            self.agents.instances.remove(id);
         }
         let is_drained_node = self.drained.iter().any(|node| node_host(*node) == id.1);
         let available = self
             .agents
             .get(id)
-            .filter(|agent| agent.is_online && !agent.is_drained && !agent.is_revoked && !is_drained_node);
+            .filter(|agent| agent.is_online && !agent.is_drained && !agent.is_revoked && !is_drained_node)
+            .filter(|_| self.instances(id).is_none_or(Instances::takes_work));
         self.queue.set_host(id, available.map(|agent| agent.labels.clone()));
     }
 
@@ -223,9 +270,22 @@ impl Replica {
         if let Some(agent) = self.agents.get_mut(id) {
             agent.held.insert(execution, HeldAttempt::default());
         }
+        if let Some(open) = self.executions.get(&execution).filter(|_| self.agents.instances.contains_key(id))
+        {
+            let is_lent = open.grant().is_some_and(|grant| grant.holder.lent().is_some());
+            let acceptance = if is_lent {
+                Acceptance::Accepted { at: self.logged, instance: 0 }
+            } else {
+                Acceptance::Offered
+            };
+            self.agents.acceptances.insert((open.tenant, execution), acceptance);
+        }
     }
 
     pub(super) fn release_from_agent(&mut self, id: &AgentId, execution: ExecutionId) {
+        if let Some(open) = self.executions.get(&execution) {
+            self.agents.acceptances.remove(&(open.tenant, execution));
+        }
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.held.remove(&execution);
         if agent.is_revoked {
@@ -239,6 +299,8 @@ impl Replica {
     pub(super) fn transfer_agents(&mut self, source: &Self, transfer: Transfer) {
         self.agents.tokens.extend(transfer.entries(&source.agents.tokens));
         self.agents.former.extend(transfer.entries(&source.agents.former));
+        self.agents.instances.extend(transfer.entries(&source.agents.instances));
+        self.agents.acceptances.extend(transfer.entries(&source.agents.acceptances));
         for (id, agent) in transfer.entries(&source.agents.all) {
             self.agents.all.insert(id.clone(), agent);
             self.update_host(&id);

@@ -47,6 +47,7 @@ impl ApplyContext<'_> {
             AgentRequest::UpdateAttempts(updates) => return self.update_attempts(updates),
             AgentRequest::SetContact { silent, reached } => return self.set_contact(silent, reached),
             AgentRequest::Loan(request) => return self.change_loan(request),
+            AgentRequest::Instance(request, _) => return self.instance(request),
         };
         event.into_iter().for_each(|event| self.record_agent(tenant, event));
         Ok(Accepted::Done)

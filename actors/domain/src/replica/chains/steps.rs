@@ -96,7 +96,7 @@ impl ApplyContext<'_> {
         let meets_backfill = is_backfill || task.activity.open.iter().any(|id| self.is_backfill_step(*id));
         let is_full = task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX;
         if !meets_backfill || is_full || task.rules.overlap == Overlap::Allow {
-            return task_rules::follow(task, open, occurrence, unmet, scheduled_at);
+            return task_rules::follow(&self.with_host_overlap(task), open, occurrence, unmet, scheduled_at);
         }
         let mut task = task.clone();
         if is_backfill {

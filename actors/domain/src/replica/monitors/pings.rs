@@ -108,7 +108,7 @@ impl ApplyContext<'_> {
         };
         let holder = Holder::Outside { worker: WORKER.into(), lease: limit };
         let attempt = attempts.saturating_add(1);
-        self.record(tenant, Event::TaskStarted { task, execution, attempt, holder });
+        self.record_attempt(tenant, task, execution, attempt, holder);
         Some(execution)
     }
 

@@ -47,7 +47,9 @@ impl Queue {
     #[must_use]
     pub fn waits_for(&self, execution: &Execution) -> Option<WaitsFor> {
         match execution.stage {
-            Stage::Held if execution.id.is_step() => return Some(WaitsFor::Approval),
+            Stage::Held if execution.id.is_step() && execution.host().is_none() => {
+                return Some(WaitsFor::Approval);
+            }
             Stage::Held => return Some(WaitsFor::Predecessor),
             Stage::Retrying { until } => return Some(WaitsFor::Retry(until)),
             Stage::Running(_) | Stage::RunningSteps { .. } => return None,

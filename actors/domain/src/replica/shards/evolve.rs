@@ -76,7 +76,7 @@ impl Replica {
         let residency = self.shards.residencies.entry(name.clone()).or_default();
         if event.epoch > residency.epoch {
             residency.epoch = event.epoch;
-            residency.failure = None;
+            (residency.failure, residency.stall, residency.is_forced) = (None, None, false);
         }
         evolve_residency(residency, record, &event.fact);
     }
@@ -151,7 +151,7 @@ impl Replica {
 }
 
 fn evolve_residency(residency: &mut Residency, record: &Record, fact: &ShardFact) {
-    let Residency { place, failure, .. } = residency;
+    let Residency { place, failure, stall, is_forced, .. } = residency;
     match (fact, &mut *place) {
         (ShardFact::Assigned(shard), _) => *place = Place::Elsewhere(shard.clone()),
         (ShardFact::Relocated(shard), _) => {
@@ -194,6 +194,8 @@ fn evolve_residency(residency: &mut Residency, record: &Record, fact: &ShardFact
         (ShardFact::Installed { .. }, Place::Arriving(arrival)) => {
             *place = arrival.from.clone().map_or(Place::Here, Place::Arrived)
         }
+        (ShardFact::Stalled(reason, _), _) => stall.clone_from(reason),
+        (ShardFact::Forced(_), _) => (*stall, *is_forced) = (None, true),
         (ShardFact::Finished, _) => *place = Place::Here,
         _ => {}
     }

@@ -18,6 +18,7 @@ use crate::task::state::{PauseTerms, Phase, Task};
 
 impl ApplyContext<'_> {
     pub(super) fn settle_import(&mut self, tenant: TenantId) {
+        self.record_restore(tenant, false);
         // They may have been used up or revoked since.
         for id in self.replica.agents.tokens_of(tenant).map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.record(tenant, Event::Agent(AgentEvent::TokenRevoked { id }, Since));

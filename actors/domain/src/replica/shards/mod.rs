@@ -154,8 +154,7 @@ impl Replica {
         self.shards.copied.get(&tenant).map(|(begin, _)| *begin).unwrap_or_default()
     }
 
-    /// The last record of a hash chain that another cluster created; 0 if there is none. An attempt with a fencing
-    /// token up to this one was granted there.
+    /// The last record of a hash chain that another cluster created; 0 if there is none.
     #[must_use]
     pub fn copied_through(&self, tenant: TenantId) -> u64 {
         self.shards.copied.get(&tenant).map_or(0, |(_, last)| *last)

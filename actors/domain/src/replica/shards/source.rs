@@ -77,6 +77,15 @@ impl ApplyContext<'_> {
             {
                 ShardFact::Completed
             }
+            (ShardStep::Stall(reason, since), Place::Copying(_) | Place::HandedOver(_))
+                if !residency.is_forced && residency.stall != *reason =>
+            {
+                ShardFact::Stalled(reason.clone(), *since)
+            }
+            (ShardStep::Force(since), Place::Copying(_) | Place::HandedOver(_)) if !residency.is_forced => {
+                ShardFact::Forced(*since)
+            }
+            (ShardStep::Stall(..) | ShardStep::Force(_), _) => return Ok(()),
             (ShardStep::Complete, Place::Here) if is_uninformed => ShardFact::Completed,
             (ShardStep::Abort(_) | ShardStep::TakeBack(_) | ShardStep::Complete, Place::Here)
             | (ShardStep::HandOver { .. } | ShardStep::Confirm, Place::HandedOver(_))

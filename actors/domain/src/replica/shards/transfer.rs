@@ -104,6 +104,7 @@ impl Replica {
             monitors,
             quotas,
             deadlines,
+            restores,
             // Copied by the functions below.
             tasks: _,
             executions: _,
@@ -162,6 +163,7 @@ impl Replica {
         self.alerts.transfer(alerts, transfer);
         self.monitors.transfer(monitors, transfer);
         self.deadlines.transfer(deadlines, transfer);
+        self.restores.transfer(restores, transfer);
     }
 
     fn transfer_tasks(&mut self, source: &Self, transfer: Transfer, slots: impl Iterator<Item = u32>) {

@@ -24,11 +24,11 @@ fn report(slots: u32) -> AgentReport {
     AgentReport { slots, offers, facts: Labels::new() }
 }
 
-fn one() -> Hosts {
+pub(super) fn one() -> Hosts {
     Hosts { selector: HostSelector { labels: role("web"), ..HostSelector::default() }, ..Hosts::default() }
 }
 
-fn each() -> Hosts {
+pub(super) fn each() -> Hosts {
     Hosts { run: RunOn::Each, ..one() }
 }
 
@@ -91,7 +91,7 @@ impl World {
         self.observe(AgentRequest::SetOnline(vec![((self.tenant(), name.into()), is_online)]));
     }
 
-    fn run_patch(&mut self) -> ExecutionId {
+    pub(super) fn run_patch(&mut self) -> ExecutionId {
         match self.client(Request::RunTask { task: TASK }) {
             Ok(Accepted::Execution { execution, .. }) => execution,
             other => panic!("{other:?}"),

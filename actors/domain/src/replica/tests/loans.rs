@@ -227,3 +227,16 @@ fn nothing_is_lent_while_the_tenant_is_paused() {
         assert_eq!(world.replica.wants_loan(world.task(TASK), Timestamp(world.now)), !is_paused);
     }
 }
+
+#[test]
+fn a_host_whose_clock_is_ahead_settles_no_future_occurrence() {
+    let mut world = World::with_loan();
+    world
+        .scheduler(Request::AdoptFormat { version: crate::agent::instance::FORMAT, since: Since })
+        .expect("adopted");
+    world.report_lent(1, LentDecision::Missed);
+    assert_eq!(world.pending().len(), 4);
+    world.change_loan(LoanChange::Recall { loan: world.loan().expect("open").id, since: Since });
+    world.return_loan(Timestamp(world.now));
+    assert_eq!(world.pass_to(1), [minute(1).0]);
+}

@@ -22,6 +22,7 @@ mod events;
 mod exactly_once;
 mod failures;
 mod fairness;
+mod faulty_hosts;
 mod hooks;
 mod incidents;
 mod leases;

@@ -10,7 +10,7 @@ use crate::request::{Call, Content};
 /// Starts moving a tenant to another shard. Nothing changes if it is on its way there, or is already there.
 #[utoipa::path(
     put, path = "/api/tenants/{name}/move", operation_id = "move_tenant", tag = "cluster",
-    params(("name" = String, Path, description = "The tenant's name, as in its tokens")),
+    params(("name" = String, Path, description = "The tenant's name, as in its tokens"), ("force" = Option<bool>, Query, description = "Continues without the artifacts that open runs need, if they cannot be sent")),
     request_body = MoveTarget,
     responses(
         (status = 200, description = "The move, which continues in the background", body = TenantMove),
@@ -21,13 +21,22 @@ use crate::request::{Call, Content};
     )
 )]
 pub(crate) async fn start(call: Call, body: Content) -> Result<HttpResponse, Problem> {
-    call.parameters()?.finish()?;
+    let mut parameters = call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let input = move_target(node).map_err(Problem::invalid)?;
     let tenant = call.text_segment("name");
-    let (target, report) = call.service.shard_service().request_move(&caller, &tenant, &input.to).await?;
-    Ok(HttpResponse::Ok().json(TenantMove { target: Some(target.to_string()), ..report.into() }))
+    let shards = call.service.shard_service();
+    // The source forgets the tasks at the handover.
+    let mut warnings = shards.move_warnings(&caller, &tenant).await;
+    let (target, report) = shards.request_move(&caller, &tenant, &input.to).await?;
+    if is_forced {
+        shards.request_force(&caller, &tenant, &report).await?;
+    }
+    warnings.retain(|_| report.route().is_some() || *report.holder() != report.shard);
+    Ok(HttpResponse::Ok().json(TenantMove { target: Some(target.to_string()), warnings, ..report.into() }))
 }
 
 /// Returns the progress of a tenant's last move.

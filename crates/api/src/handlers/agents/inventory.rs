@@ -3,6 +3,8 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::agents::Agent;
+use escapement_service::Caller;
+use escapement_service::agents::AgentView;
 use escapement_service::agents::input::{WantedAgentLabels, agent_labels};
 
 use crate::cursor::Listing;
@@ -11,6 +13,14 @@ use crate::problem::Problem;
 use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
+
+fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> Agent {
+    let problems = call.service.agent_service().problems(caller, &view.name);
+    Agent {
+        problems: problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect(),
+        ..view.into()
+    }
+}
 
 /// Lists agents, and the nodes that are hosts, by name.
 #[utoipa::path(
@@ -24,7 +34,9 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let page = Listing::new("agents", caller.tenant()).page(&mut parameters);
     parameters.finish()?;
     let agents = call.service.agent_service().agents(&caller).await?;
-    Ok(HttpResponse::Ok().json(page.of(agents, |agent| agent.name.to_string()).map(Agent::from)))
+    Ok(HttpResponse::Ok().json(
+        page.of(agents, |agent| agent.name.to_string()).map(|view| agent_response(&call, &caller, view)),
+    ))
 }
 
 /// Returns an agent, or a node that is a host.
@@ -41,7 +53,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let view = call.service.agent_service().agent(&caller, call.segment("name")).await?;
-    Ok(HttpResponse::Ok().json(Agent::from(view)))
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
 }
 
 /// Drains an agent: it finishes its current attempts and takes no new ones.
@@ -77,7 +89,7 @@ async fn set_drained(call: &Call, body: &Content, drained: bool) -> HandlerResul
     call.no_content(body)?;
     let caller = call.writer(None)?;
     let view = call.service.agent_service().drain_agent(&caller, call.segment("name"), drained).await?;
-    Ok(HttpResponse::Ok().json(Agent::from(view)))
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
 }
 
 /// Replaces an agent's labels. They decide which tasks, and so which secrets, it receives.
@@ -97,7 +109,7 @@ pub(crate) async fn label(call: Call, body: Content) -> HandlerResult {
     let labels = agent_labels(node).map_err(Problem::invalid)?;
     let caller = call.writer(Some(node))?;
     let view = call.service.agent_service().label_agent(&caller, call.segment("name"), labels).await?;
-    Ok(HttpResponse::Ok().json(Agent::from(view)))
+    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
 }
 
 /// Revokes an agent's key. Its name is free again once it holds no attempt.

@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use actix_web::HttpResponse;
-use actix_web::web::{self, Bytes};
+use actix_web::web::Bytes;
 use futures::stream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::problem::Problem;
 use crate::request::Call;
@@ -19,7 +19,7 @@ const BUFFERED_CHUNKS: usize = 4;
 /// `escapement backup create` checks that and writes it to a file.
 #[utoipa::path(
     get, path = "/api/cluster/backup", operation_id = "create_backup", tag = "cluster",
-    params(("consistency" = Option<String>, Query, description = "`local`: back up this node's state, even without a leader")),
+    params(("consistency" = Option<String>, Query, description = "`local`: back up this node's state, even without a leader"), ("files" = Option<bool>, Query, description = "Includes the output and artifacts of attempts. Every node that has some must be up")),
     responses(
         (status = 200, description = "The backup, with the data of all tenants", body = Vec<u8>, content_type = "application/octet-stream"),
         (status = 403, description = "Requires the cluster-admin role"),
@@ -28,8 +28,11 @@ const BUFFERED_CHUNKS: usize = 4;
 pub(crate) async fn create(call: Call) -> Result<HttpResponse, Problem> {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
+    let has_files = parameters.flag("files");
     parameters.finish()?;
-    let contents = call.service.cluster_service().backup(&caller).await?;
+    let cluster = call.service.cluster_service();
+    let contents =
+        if has_files { cluster.backup_with_files(&caller).await? } else { cluster.backup(&caller).await? };
     Ok(streamed("backup", move |client| contents.write_to(client)))
 }
 
@@ -39,9 +42,19 @@ pub(crate) fn streamed(
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> HttpResponse {
     let (chunks, written) = mpsc::channel(BUFFERED_CHUNKS);
+    let (mut client, runtime) = (ResponseWriter(chunks.clone()), tokio::runtime::Handle::current());
+    let (done, outcome) = oneshot::channel();
+    // A worker has one blocking thread, which `write` and other requests need for their reads.
+    let thread = std::thread::Builder::new().name(what.into()).spawn(move || {
+        let _runtime = runtime.enter();
+        // The receiver is gone only if the node stops.
+        let _ = done.send(write(&mut client));
+    });
     actix_web::rt::spawn(async move {
-        let mut client = ResponseWriter(chunks.clone());
-        let outcome = web::block(move || write(&mut client)).await;
+        let outcome = match thread {
+            Ok(_) => outcome.await,
+            Err(error) => Ok(Err(error)),
+        };
         if let Err(error) = outcome.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(%error, "{what} aborted");
             // Abort the response so that it is not mistaken for a complete file. Sending fails only if the

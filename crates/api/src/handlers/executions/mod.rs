@@ -195,17 +195,23 @@ pub(crate) fn encode_log_position(place: OutputCursor) -> [u8; LOG_POSITION_BYTE
 /// Cancels an execution.
 #[utoipa::path(
     post, path = "/api/executions/{id}/cancel", operation_id = "cancel_execution", tag = "executions",
-    params(ExecutionInPath, IdempotencyKey),
+    params(ExecutionInPath, ("force" = Option<bool>, Query, description = "Ends its attempts on hosts at once, although they may still be running. Requires the role admin"), IdempotencyKey),
     responses(
         (status = 202, description = "Cancellation was requested", body = Execution),
         (status = 409, description = "The execution has already ended"),
     )
 )]
 pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
-    call.parameters()?.finish()?;
+    let mut parameters = call.parameters()?;
+    let is_forced = parameters.flag("force");
+    parameters.finish()?;
     call.no_content(&body)?;
-    let caller = call.writer(None)?;
-    let row = call.service.execution_service().cancel_execution(&caller, call.execution()?).await?;
+    let (caller, executions, id) = (call.writer(None)?, call.service.execution_service(), call.execution()?);
+    let row = if is_forced {
+        executions.abandon_execution(&caller, id).await?
+    } else {
+        executions.cancel_execution(&caller, id).await?
+    };
     Ok(HttpResponse::Accepted().json(execution_response(&call, &caller, &row)))
 }
 

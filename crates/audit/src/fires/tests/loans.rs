@@ -22,7 +22,13 @@ impl SyntheticLog {
         let instants = instants.iter().copied().map(minute).collect();
         self.loan(
             at,
-            LoanFact::Lent { host: HOST.into(), instants, until: minute(until), following: FOLLOWING },
+            LoanFact::Lent {
+                host: HOST.into(),
+                instants,
+                until: minute(until),
+                following: FOLLOWING,
+                token_offset: 0,
+            },
         );
     }
 
@@ -49,7 +55,7 @@ impl SyntheticLog {
         let second = match decision {
             LentDecision::Started => {
                 let holder = Holder::Agent { name: HOST.into(), lent, since: Since };
-                Event::TaskStarted { task, execution, attempt: 1, holder }
+                Event::TaskStarted { task, execution, attempt: 1, holder, token_offset: 0 }
             }
             LentDecision::Unknown => {
                 Event::TaskLost { task, execution, cause: RequeueCause::WorkerLost { token: 2 } }

@@ -17,7 +17,7 @@ const STEP: ExecutionId = ExecutionId(8 << 76);
 
 /// Stores artifacts in memory, and offers each step the same inputs.
 #[derive(Clone, Default)]
-struct MemoryExchange {
+pub(super) struct MemoryExchange {
     inputs: Vec<(&'static str, Result<&'static str, &'static str>)>,
     stored: Arc<Mutex<Vec<u8>>>,
     is_full: bool,
@@ -28,6 +28,7 @@ impl ArtifactExchange for MemoryExchange {
         let inputs = self.inputs.iter().map(|(path, content)| InputArtifact {
             path: (*path).into(),
             executable: path.contains("/bin/"),
+            link: None,
             is_optional: path.starts_with("optional/"),
             content: stream::iter([content.map(Bytes::from).map_err(String::from)]).boxed(),
         });
@@ -173,9 +174,10 @@ async fn links_and_special_files_are_reported_and_not_read() {
     assert_eq!(paths(&finished), ["out/own"]);
     assert_eq!(*scenario.exchange.stored.lock(), b"own");
     assert!(error_of(&finished).contains("`out/hard`: it has a hard link outside"), "{finished:?}");
-    for link in ["out/soft", "out/folder", "linked"] {
-        scenario.assert_reported(&format!("skipped `{link}`: symbolic links are not followed"));
+    for link in ["out/soft", "out/folder"] {
+        scenario.assert_reported(&format!("skipped `{link}`: a symbolic link is kept only if"));
     }
+    scenario.assert_reported("skipped `linked`: symbolic links are not followed");
     scenario.assert_reported("skipped `out/pipe`: it is not a regular file");
 }
 

@@ -100,6 +100,7 @@ fn start(
     let launcher = LauncherCommand { arguments: AS_LAUNCHER.map(Into::into).into() };
     let rules = ProcessRules { containers: container_rules(host), ..ProcessRules::default() };
     let executor = ProcessExecutor::new(rules, host.join("work"), launcher, clock()).unwrap();
+    executor.use_exchange(Arc::new(super::artifacts::MemoryExchange::default()));
     let order = AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
     let secrets = SecretUse { mask: Mask::of(["hunter2"]), in_url: false };
     let captured = Captured::new();
@@ -284,6 +285,13 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     let (end, captured) = finish(host.path(), action).await;
     assert_eq!(end, AttemptEnd::Succeeded { result: Some("7".into()) });
     assert!(captured.of(OutputStream::Stdout).contains(&"***".to_owned()));
+    let keeping = ContainerAction {
+        artifacts: vec!["*.txt".into()],
+        ..container("echo kept > $ESCAPEMENT_OUTPUT_DIR/a.txt")
+    };
+    let kept =
+        start(host.path(), keeping, Span::minutes(1), CancellationToken::new()).0.await.unwrap().artifacts;
+    assert_eq!(Vec::from_iter(kept.iter().map(|file| (&*file.path, file.bytes))), [("a.txt", 5)]);
     let timeout = Span::seconds(3);
     let (running, _) = start(host.path(), container("busybox sleep 100"), timeout, CancellationToken::new());
     assert_eq!(running.await.unwrap().end, AttemptEnd::overran(timeout));

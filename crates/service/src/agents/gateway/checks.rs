@@ -1,5 +1,6 @@
 //! Validates what agents report, before any of it reaches the log.
 
+use escapement_domain::agent::instance::{InstanceReport, LENT_STARTS_MAX};
 use escapement_domain::agent::protocol::{AttemptReport, Position, UPLOAD_BYTES_MAX};
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::codec;
@@ -23,12 +24,27 @@ fn invalid(pointer: &str, detail: String) -> ServiceError {
     ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.to_owned(), detail }] }
 }
 
+fn is_line(text: &str) -> bool {
+    text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control)
+}
+
+/// Checks what an instance reports about itself.
+pub(super) fn check_instance(report: &InstanceReport) -> Result<(), ServiceError> {
+    let mut texts = report.obstacle.iter().chain([&report.instance.description]);
+    if texts.all(|text| is_line(text)) && report.lent_starts.len() <= LENT_STARTS_MAX {
+        return Ok(());
+    }
+    let detail = format!(
+        "an instance reports lines of at most {LABEL_BYTES_MAX} bytes, and at most {LENT_STARTS_MAX} loans"
+    );
+    Err(invalid("/instance", detail))
+}
+
 /// Checks what an agent reports about itself.
 pub(super) fn check_report(report: &AgentReport) -> Result<(), ServiceError> {
     if report.slots > SLOTS_MAX {
         return Err(invalid("/report/slots", format!("an agent has at most {SLOTS_MAX} slots")));
     }
-    let is_line = |text: &str| text.len() <= LABEL_BYTES_MAX && !text.contains(char::is_control);
     if report.facts.len() > LABELS_MAX
         || !report.facts.iter().all(|(name, value)| is_line(name) && is_line(value))
     {
@@ -98,8 +114,14 @@ fn check_result(result: &AttemptResult, position: Position, result_bytes_max: us
         _ => {}
     }
     let files = &result.artifacts;
-    if !artifact::fits(files) || !files.iter().all(|file| artifact::is_path(&file.path)) {
-        return Err("`artifacts` is too long, or has an invalid path".into());
+    let is_valid = |file: &artifact::Artifact| {
+        artifact::is_path(&file.path)
+            && file.link.as_ref().is_none_or(|target| {
+                file.bytes == 0 && artifact::link_destination(&file.path, target).is_some()
+            })
+    };
+    if !artifact::fits(files) || !files.iter().all(is_valid) {
+        return Err("`artifacts` is too long, or has an invalid path or link".into());
     }
     if files.iter().try_fold(0_u64, |sum, file| sum.checked_add(file.bytes)) != Some(position.artifact_bytes)
     {

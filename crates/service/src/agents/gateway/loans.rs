@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::loan::{Loan, LoanChange, LoanRequest};
+use escapement_domain::agent::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequest};
 use escapement_domain::agent::protocol::{
     EncodedOrder, LoanAssignment, LoanReport, LoanTerms, MESSAGE_BYTES_MAX, Order,
 };
-use escapement_domain::agent::{AgentId, AgentRequest};
-use escapement_domain::codec;
+use escapement_domain::agent::{AgentId, AgentRequest, instance};
+use escapement_domain::codec::{self, Since};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
@@ -17,8 +17,6 @@ use escapement_domain::task::plan::TimetableError;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Span, Timestamp};
 
-/// The difference between a host's clock and the node's above which nothing is lent.
-const CLOCK_ERROR_MAX: Span = Span::seconds(30);
 /// Loans that one request opens or extends, and that it returns.
 const CHANGES_PER_REQUEST_MAX: usize = 8;
 /// Bytes of terms after which a response gets no more.
@@ -29,6 +27,8 @@ pub(super) struct LoanExchange<'a> {
     agent: &'a AgentId,
     reports: BTreeMap<TaskId, LoanReport>,
     clock_error: Span,
+    /// Whether the agent reopens the occurrences that it has decided early. An older release does not.
+    rewinds: bool,
     /// The tasks that this request has tried to lend. Another try must wait for the next heartbeat.
     tried: BTreeSet<TaskId>,
 }
@@ -39,19 +39,24 @@ impl<'a> LoanExchange<'a> {
         reports: Vec<LoanReport>,
         sent_at: Timestamp,
         now: Timestamp,
+        rewinds: bool,
     ) -> Self {
+        // An older release would never start such an occurrence under a new loan, until it has dropped the old one.
+        let decided = reports.iter().flat_map(|report| &report.outcomes).map(|outcome| outcome.at).max();
+        let ahead = decided.filter(|_| !rewinds).map_or(sent_at, |decided| decided.max(sent_at));
         let reports = reports.into_iter().map(|report| (report.task, report)).collect_tree();
         Self {
             agent,
             reports,
-            clock_error: now.since(sent_at).max(sent_at.since(now)),
+            clock_error: now.since(sent_at).max(ahead.since(now)),
+            rewinds,
             tried: BTreeSet::new(),
         }
     }
 
     /// The requests that record the agent's outcomes and returns, and keep its loans long enough.
     pub(super) fn requests(&mut self, replica: &Replica, now: Timestamp) -> Vec<AgentRequest> {
-        let mut changes = self.reported_changes(replica);
+        let mut changes = self.reported_changes(replica, now);
         let wanted: Vec<&Task> = self.wanted(replica, now).take(CHANGES_PER_REQUEST_MAX).collect();
         for task in wanted {
             self.tried.insert(task.id);
@@ -67,13 +72,21 @@ impl<'a> LoanExchange<'a> {
         changes.into_iter().map(request).collect()
     }
 
-    fn reported_changes(&mut self, replica: &Replica) -> Vec<(TaskId, LoanChange)> {
+    fn reported_changes(&mut self, replica: &Replica, now: Timestamp) -> Vec<(TaskId, LoanChange)> {
         let (mut changes, mut outcomes_left, mut returns_left) =
             (Vec::new(), LENT_OUTCOMES_PER_REQUEST_MAX, CHANGES_PER_REQUEST_MAX);
         // The agent repeats whatever does not fit.
         for report in self.reports.values_mut() {
             let Some(task) = replica.task(self.agent.0, report.task) else { continue };
             let (loan, mut outcomes) = (report.loan, std::mem::take(&mut report.outcomes));
+            let can_recall = replica.format() >= instance::FORMAT;
+            let due = outcomes.partition_point(|outcome| outcome.at <= now.plus(CLOCK_ERROR_MAX));
+            if due == 0 && !outcomes.is_empty() && can_recall && !self.rewinds {
+                changes.extend(take_back_early(replica, task, report).map(|change| (task.id, change)));
+            }
+            if self.rewinds || can_recall {
+                outcomes.truncate(due);
+            }
             outcomes.truncate(outcomes_left);
             outcomes_left -= outcomes.len();
             // Occurrences from before the recall may be in terms that the agent has not received.
@@ -144,6 +157,17 @@ impl<'a> LoanExchange<'a> {
         }
         assignments
     }
+}
+
+/// The next step in ending a loan whose next occurrence was decided early. The cluster then fires it at its time.
+fn take_back_early(replica: &Replica, task: &Task, report: &LoanReport) -> Option<LoanChange> {
+    let (host, loan) = replica.loan_of(task).filter(|(_, open)| open.id == report.loan)?;
+    let Some(through) = loan.recalled_at else {
+        tracing::warn!(%host, task = %task.id, "recalling a loan: its host's clock was ahead, so occurrences may have run early");
+        return Some(LoanChange::Recall { loan: loan.id, since: Since });
+    };
+    let resumption = planned(task, replica.plan_resumption(task, through)).filter(|_| report.is_recalled)?;
+    Some(LoanChange::Return { loan: loan.id, through, resumption })
 }
 
 fn planned<T>(task: &Task, plan: Result<T, TimetableError>) -> Option<T> {

@@ -6,7 +6,9 @@
 
 mod batches;
 mod checks;
+mod cluster_time;
 mod identity;
+mod instances;
 mod loans;
 mod orders;
 mod sync;
@@ -19,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::output::CapturedOutput;
 use escapement_actors::ports::ArtifactStore;
-use escapement_domain::agent::protocol::{SyncRequest, SyncResponse};
+use escapement_domain::agent::protocol::{HostRequest, HostResponse, SyncRequest, SyncResponse};
 use escapement_domain::agent::{AgentId, AgentRejection};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
@@ -28,6 +30,7 @@ use escapement_executor::IdTokenSource;
 use futures::future::BoxFuture;
 
 use self::batches::Batcher;
+use self::cluster_time::ClusterTime;
 pub use self::identity::{AuthenticatedAgent, JoinRequest};
 use self::uploads::Uploads;
 use self::waiters::Waiters;
@@ -52,6 +55,7 @@ pub(crate) struct Gateway {
     dependencies: OnceLock<GatewayDependencies>,
     id_tokens: OnceLock<IdTokenSource>,
     batcher: Batcher,
+    time: ClusterTime,
     waiters: Waiters,
     uploads: Uploads,
     inputs: InputCache,
@@ -74,9 +78,13 @@ impl AgentService<'_> {
         let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
         tokio::task::spawn_local(async move { gateway.batcher.run(&*leader).await });
         let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());
+        let clock = self.deps.clock.clone();
         let ((), mut entries) = machine.subscribe(|_, _| ());
         tokio::task::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
+                if let Some(record) = applied.records.last() {
+                    gateway.time.compare(&*clock, record.header.at);
+                }
                 gateway.waiters.wake(&applied);
                 gateway.uploads.forget_ended(&machine, &applied);
                 gateway.incoming_files.forget_ended(&machine);
@@ -117,9 +125,14 @@ impl LocalCluster {
 
 impl Cluster for LocalCluster {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        let response = self.exchange(request.into());
+        Box::pin(async move { Ok(response.await?.sync) })
+    }
+
+    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let Self { service, agent } = self.clone();
         Box::pin(async move {
-            service.agent_service().sync(agent, request).await.map_err(|error| {
+            service.agent_service().exchange(agent, request).await.map_err(|error| {
                 match is_unknown_agent(&error) {
                     true => SyncError::Rejected(error.to_string()),
                     false => SyncError::Unavailable(error.to_string()),

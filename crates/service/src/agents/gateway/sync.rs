@@ -1,6 +1,6 @@
 //! Serves an agent's request: stores its uploads, passes its heartbeat on, waits for news, and responds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
-    Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position, SyncRequest,
-    SyncResponse, WAIT_MAX,
+    Admission, Assignment, AttemptId, AttemptReport, HostRequest, HostResponse, LoanAssignment,
+    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
 use escapement_domain::codec;
@@ -23,8 +23,9 @@ use escapement_domain::task::definition::Overlap;
 use escapement_domain::timestamp::Timestamp;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
-use super::checks::{ResultBounds, check_report, check_uploads, checked_end};
+use super::checks::{ResultBounds, check_instance, check_report, check_uploads, checked_end};
 use super::identity::AuthenticatedAgent;
+use super::instances::InstanceExchange;
 use super::loans::LoanExchange;
 use super::unknown_agent;
 use super::uploads::ArtifactTarget;
@@ -39,7 +40,7 @@ const BACKLOG_DELAY: Duration = Duration::from_millis(200);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The attempts that a request lists, and whether the agent knows that each must stop.
-type Listed = BTreeMap<AttemptId, bool>;
+pub(super) type Listed = BTreeMap<AttemptId, bool>;
 
 /// What the state says about an attempt that an agent reports on.
 struct ReportedAttempt {
@@ -51,6 +52,22 @@ struct ReportedAttempt {
     earliest: Timestamp,
 }
 
+/// What one state says to an agent.
+#[derive(Default)]
+struct News {
+    attempts: Vec<Assignment>,
+    without_order: BTreeSet<AttemptId>,
+    loans: Vec<LoanAssignment>,
+    admission: Option<Admission>,
+}
+
+/// What one request says.
+struct Exchange<'a> {
+    listed: Listed,
+    loans: LoanExchange<'a>,
+    instance: InstanceExchange<'a>,
+}
+
 impl<'a> AgentService<'a> {
     /// Serves one request of an agent that the caller has authenticated.
     ///
@@ -59,12 +76,21 @@ impl<'a> AgentService<'a> {
     /// should try again, on another node if it can.
     #[boxed('a)]
     pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
+        Ok(self.exchange(agent, request.into()).await?.sync)
+    }
+
+    /// As [`AgentService::sync`], with the parts about the instance.
+    ///
+    /// # Errors
+    /// As [`AgentService::sync`].
+    #[boxed('a)]
+    pub async fn exchange(self, agent: AgentId, request: HostRequest) -> Result<HostResponse, ServiceError> {
         let find = |replica: &Replica| {
             let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
             Some(AuthenticatedAgent { id: agent.clone(), key: known.key })
         };
         let agent = self.find_agent(find).await?;
-        self.sync_as(&agent, request).await
+        self.exchange_as(&agent, request).await
     }
 
     /// As [`AgentService::sync`], for the holder of a key.
@@ -77,10 +103,28 @@ impl<'a> AgentService<'a> {
         agent: &AuthenticatedAgent,
         request: SyncRequest,
     ) -> Result<SyncResponse, ServiceError> {
-        let node = self.gateway.dependencies()?.node;
-        let SyncRequest { report, attempts, wait, loans, sent_at } = request;
-        let deadline = self.clock().monotonic() + Duration::from(wait.min(WAIT_MAX));
+        Ok(self.exchange_as(agent, request.into()).await?.sync)
+    }
+
+    /// As [`AgentService::exchange`], for the holder of a key.
+    ///
+    /// # Errors
+    /// As [`AgentService::sync`].
+    #[boxed('a)]
+    pub async fn exchange_as(
+        self,
+        agent: &AuthenticatedAgent,
+        request: HostRequest,
+    ) -> Result<HostResponse, ServiceError> {
+        let (node, received) = (self.gateway.dependencies()?.node, self.clock().monotonic());
+        let HostRequest { sync, instance, accepts, running, .. } = request;
+        let SyncRequest { report, attempts, wait, loans, sent_at } = sync;
         check_uploads(&attempts)?;
+        instance.as_ref().map(check_instance).transpose()?;
+        let loans = LoanExchange::new(&agent.id, loans, sent_at, self.now(), instance.is_some());
+        let instance = InstanceExchange { agent: &agent.id, report: instance, accepts, running };
+        let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect_tree();
+        let mut exchange = Exchange { listed, loans, instance };
         let is_changed = self.deps.machine.read(|replica| {
             let known = replica.agents().get(&agent.id).filter(|_| agent.is_current(replica));
             known.map(|known| known.report != report).ok_or_else(unknown_agent)
@@ -88,24 +132,28 @@ impl<'a> AgentService<'a> {
         if is_changed {
             check_report(&report)?;
         }
-        let mut loans = LoanExchange::new(&agent.id, loans, sent_at, self.now());
-        let mut requests = self.deps.machine.read(|replica| loans.requests(replica, self.now()));
+        if let Some(admission) = self.register_instance(&exchange.instance).await? {
+            return Ok(response(node, News { admission: Some(admission), ..News::default() }));
+        }
+        let (mut requests, wait_max) = self.deps.machine.read(|replica| {
+            let mut requests = exchange.loans.requests(replica, self.now());
+            requests.extend(exchange.instance.requests(replica, self.now()));
+            (requests, exchange.instance.wait_max(replica, self.now()).unwrap_or(WAIT_MAX))
+        });
         requests.extend(is_changed.then(|| AgentRequest::Report { agent: agent.id.clone(), report }));
-        let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect_tree();
         let updates = self.store_all(&agent.id, attempts).await?;
         let part = BatchPart { heartbeat: Some(agent.id.clone()), requests, updates, is_idle: wait.0 > 0 };
         let reply = self.gateway.batcher.submit(part).await?;
         self.await_applied(reply.index).await?;
-        let (mut attempts, loans) =
-            self.await_news(agent, &listed, &loans, &reply.given_up, deadline).await?;
-        let room = MESSAGE_BYTES_MAX.saturating_sub(codec::encode(&loans).len());
-        let failures = self.complete_assignments(&agent.id, &listed, &mut attempts, room).await;
+        let deadline = received + Duration::from(wait.min(wait_max).min(WAIT_MAX));
+        let mut news = self.await_news(agent, &exchange, &reply.given_up, deadline).await?;
+        let failures = self.complete_assignments(&agent.id, &exchange.listed, &mut news).await;
         if !failures.is_empty() {
             let reply =
                 self.gateway.batcher.submit(BatchPart { updates: failures, ..BatchPart::default() }).await?;
             self.await_applied(reply.index).await?;
         }
-        Ok(SyncResponse { node, attempts, loans })
+        Ok(response(node, news))
     }
 
     /// Stores a request's uploads, and returns the updates for the log.
@@ -191,6 +239,9 @@ impl<'a> AgentService<'a> {
         if let Some(output) = upload.output.as_ref().filter(|_| end.is_some()) {
             tokio::time::timeout(WRITE_TIMEOUT, output.written()).await.map_err(|_| ServiceError::Busy)?;
         }
+        if let Some(AgentEnd::Finished(result)) = &mut end {
+            result.drop_links_unless_known_in(self.deps.machine.read(Replica::format));
+        }
         let mut has_content = stored != Position::default();
         if let Some(AgentEnd::Finished(result)) = &mut end
             && !result.artifacts.is_empty()
@@ -215,11 +266,10 @@ impl<'a> AgentService<'a> {
     async fn await_news(
         self,
         agent: &AuthenticatedAgent,
-        listed: &Listed,
-        loans: &LoanExchange<'_>,
+        Exchange { listed, loans, instance }: &Exchange<'_>,
         given_up: &[AttemptId],
         deadline: Duration,
-    ) -> Result<(Vec<Assignment>, Vec<LoanAssignment>), ServiceError> {
+    ) -> Result<News, ServiceError> {
         let mut leadership = self.deps.log.leadership();
         let mut log_ended = pin!(async move { while leadership.changed().await.is_ok() {} });
         let mut is_due = false;
@@ -229,13 +279,24 @@ impl<'a> AgentService<'a> {
                 if !agent.is_current(replica) {
                     return Err(unknown_agent());
                 }
-                let attempts = assignments(replica, &agent.id, given_up);
+                if let Some(admission) = instance.refusal(replica) {
+                    return Ok(ControlFlow::Break(News { admission: Some(admission), ..News::default() }));
+                }
+                let mut attempts = assignments(replica, &agent.id, given_up);
                 if is_due
                     || left.is_zero()
                     || has_news(&attempts, listed)
                     || loans.has_news(replica, self.now())
+                    || instance.has_news(replica, self.now())
                 {
-                    return Ok(ControlFlow::Break((attempts, loans.assignments(replica))));
+                    let (admission, without_order) = instance.admit(
+                        replica,
+                        &mut attempts,
+                        listed,
+                        self.gateway.time.now(&*self.deps.clock),
+                    );
+                    let loans = loans.assignments(replica);
+                    return Ok(ControlFlow::Break(News { attempts, without_order, loans, admission }));
                 }
                 let held = attempts.iter().map(|attempt| attempt.id.0);
                 Ok(ControlFlow::Continue(self.gateway.waiters.register(
@@ -263,13 +324,13 @@ impl<'a> AgentService<'a> {
         self,
         agent: &AgentId,
         listed: &Listed,
-        attempts: &mut Vec<Assignment>,
-        room: usize,
+        News { attempts, without_order, loans, admission }: &mut News,
     ) -> Vec<AttemptUpdate> {
+        let room = MESSAGE_BYTES_MAX.saturating_sub(codec::encode(&(loans, admission)).len());
         let mut room = Some(room.saturating_sub((attempts.len() + 1) * ASSIGNMENT_BYTES));
         let (mut failures, mut failure_bytes) = (Vec::new(), 0);
         for attempt in attempts.iter_mut() {
-            if listed.contains_key(&attempt.id) || attempt.is_lent {
+            if listed.contains_key(&attempt.id) || attempt.is_lent || without_order.contains(&attempt.id) {
                 if let Some(upload) = self.gateway.uploads.get(attempt.id) {
                     attempt.stored = upload.lock().await.position();
                 }
@@ -309,6 +370,12 @@ impl<'a> AgentService<'a> {
         let end = Some(AgentEnd::Finished(Box::new(result)));
         AttemptUpdate { agent: agent.clone(), execution, token, stored_on: None, end }
     }
+}
+
+fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> HostResponse {
+    let mut response = HostResponse::from(SyncResponse { node, attempts, loans });
+    response.admission = admission;
+    response
 }
 
 /// The attempts that an agent holds, without positions and orders.

@@ -67,6 +67,7 @@ impl Waiters {
                 Event::TaskStarted { holder: Holder::Agent { name, .. }, .. }
                 | Event::Agent(
                     AgentEvent::Revoked { name }
+                    | AgentEvent::Instance { name, .. }
                     | AgentEvent::Drained { name, .. }
                     | AgentEvent::Labelled { name, .. },
                     _,

@@ -175,6 +175,7 @@ fn write_line(text: &mut String, line: &str) {
 fn noun(event: &str) -> &'static str {
     [
         ("Agent", "agent"),
+        ("Shard", "shard"),
         ("Alert", "alert"),
         ("Queue", "queue"),
         ("Breaker", "target"),
@@ -215,6 +216,12 @@ fn verb_phrase(event: &str) -> &str {
         "AgentRevoked" => "was revoked",
         "AgentOffline" => "is offline",
         "AgentOnline" => "is online again",
+        "AgentDuplicated" => "was started twice",
+        "AgentUnique" => "is no longer duplicated",
+        "AgentBlocked" => "cannot start work",
+        "AgentUnblocked" => "can start work again",
+        "ShardUnconfirmed" => "did not respond after a cold start",
+        "ShardConfirmed" => "has responded",
         "AttemptUnreachable" => "is out of contact",
         "AttemptReachable" => "is in contact again",
         "BreakerOpened" => "is blocked by its circuit breaker",

@@ -1,8 +1,9 @@
-//! The incidents of agents that are offline, and of attempts that are out of contact.
+//! The incidents of agents that are offline, duplicated or blocked, and of attempts that are out of contact.
 
 use std::sync::Arc;
 
 use escapement_domain::agent::AgentEvent;
+use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -12,10 +13,15 @@ use escapement_domain::record::Record;
 use super::{RECOVERED, Translator};
 
 /// The event types that start and end these incidents, besides the failures and successes that are always read.
-pub(super) const EVENT_TYPES: [&str; 8] = [
+pub(super) const EVENT_TYPES: [&str; 13] = [
     "AgentOffline",
     "AgentOnline",
     "AgentRevoked",
+    "AgentStarted",
+    "AgentDuplicated",
+    "AgentUnique",
+    "AgentBlocked",
+    "AgentUnblocked",
     "AttemptUnreachable",
     "AttemptReachable",
     "TaskRetry",
@@ -34,7 +40,21 @@ impl Translator<'_> {
         let (subject, detail, is_start) = match event {
             AgentEvent::Connection { name, is_online: false } if self.is_drained(record, name) => return,
             AgentEvent::Connection { name, is_online } => (of_agent(name), named(name), !is_online),
-            AgentEvent::Revoked { name } => (of_agent(name), named(name), false),
+            AgentEvent::Revoked { name } => {
+                let detail = named(name);
+                self.clear_instance_incidents(record, name);
+                (of_agent(name), detail, false)
+            }
+            AgentEvent::Instance { name, fact, .. } => {
+                let (kind, is_start) = match fact {
+                    InstanceFact::Duplicated(_) => (Kind::Duplicate(Since), true),
+                    InstanceFact::Unique => (Kind::Duplicate(Since), false),
+                    InstanceFact::Obstacle(obstacle) => (Kind::Blocked(Since), obstacle.is_some()),
+                    InstanceFact::Started(None) => return self.clear_instance_incidents(record, name),
+                    _ => return,
+                };
+                (Subject::named(kind, name.clone()), named(name), is_start)
+            }
             AgentEvent::Contact { task, execution, is_reachable, .. } => {
                 (of_attempt(*task, *execution), self.detail(record), !is_reachable)
             }
@@ -44,9 +64,20 @@ impl Translator<'_> {
             }
             _ => return,
         };
-        // A rule that reports lost attempts, as the default one does, reports lost contact too.
+        self.read_condition(record, subject, detail, is_start);
+    }
+
+    /// Opens or resolves an incident that endangers work. A rule that reports lost attempts, as the default one does,
+    /// reports these too.
+    pub(super) fn read_condition(
+        &mut self,
+        record: &Record,
+        subject: Subject,
+        detail: Detail,
+        is_start: bool,
+    ) {
         let implied_by = if is_start { "TaskLost" } else { RECOVERED };
-        let is_selected = self.rule.notifies_on(event.name()) || self.rule.notifies_on(implied_by);
+        let is_selected = self.rule.notifies_on(record.event.name()) || self.rule.notifies_on(implied_by);
         if is_start {
             if is_selected {
                 self.problem(record, subject, detail, true);
@@ -55,6 +86,17 @@ impl Translator<'_> {
             self.clear(record, subject, detail, is_selected);
         } else {
             self.notice(record, Some(detail));
+        }
+    }
+
+    /// An agent that is revoked or downgraded no longer reports on its instances.
+    fn clear_instance_incidents(&mut self, record: &Record, name: &Arc<str>) {
+        for kind in [Kind::Duplicate(Since), Kind::Blocked(Since)] {
+            let subject = Subject::named(kind, name.clone());
+            if self.has_incident(&subject) {
+                let detail = Detail { name: name.clone(), ..self.detail(record) };
+                self.clear(record, subject, detail, false);
+            }
         }
     }
 

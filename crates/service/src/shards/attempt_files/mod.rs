@@ -6,6 +6,7 @@
 //! Invariant: the files of an attempt that another cluster granted are stored under keys that depend on the tenant's
 //! number. Each arrival has a new number, so it shares no file with a copy that an earlier move left behind.
 
+mod backup;
 mod reading;
 mod receiving;
 mod sending;
@@ -21,6 +22,7 @@ use escapement_domain::record::Hash;
 use escapement_domain::shard::original_of;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::backup::files_for_backup;
 pub(crate) use self::receiving::IncomingFiles;
 pub(super) use self::sending::{FileProgress, FileSender};
 use super::ShardService;
@@ -91,9 +93,9 @@ fn uploads_output(worker: &AttemptWorker) -> bool {
 }
 
 impl ShardService<'_> {
-    /// Whether another cluster granted the attempt with this fencing token.
+    /// Whether another cluster granted the attempt with this fencing token, or the original of a restored one did.
     pub(crate) fn is_moved_attempt(self, tenant: TenantId, token: u64) -> bool {
-        (1..=self.deps.machine.read(|replica| replica.copied_through(tenant))).contains(&token)
+        self.deps.machine.read(|replica| replica.is_inherited_token(tenant, token))
     }
 
     /// Whether the tenant that had this number was handed over.

@@ -1,22 +1,26 @@
 //! Collects the files of attempts from the source's nodes, and sends them to the target in batches.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
+use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::shard::{Departure, Place};
+use escapement_domain::replica::Replica;
+use escapement_domain::shard::{Departure, Place, ShardStep};
 
 use super::{FileId, FileKind, FileRequest, OutputOrigin, Piece, uploads_output};
 use crate::error::ServiceError;
 use crate::read_models::OutputPage;
 use crate::shards::link::{LinkError, LinkRequest};
 use crate::shards::mover::Mover;
+use crate::shards::moves::STALLS_SINCE;
 
 /// The size at which a batch is sent.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -56,6 +60,8 @@ struct StoredAttempt {
     is_moved: bool,
     is_uploaded: bool,
     artifact_bytes: u64,
+    /// Whether later steps of an open run may read its artifacts, so that the move must not leave them behind.
+    is_needed: bool,
 }
 
 impl StoredAttempt {
@@ -96,6 +102,8 @@ pub(in crate::shards) struct FileSender<'a> {
     members: Vec<NodeId>,
     batch: Vec<Piece>,
     batch_bytes: usize,
+    /// Whether the batch has artifacts that an open run needs.
+    is_batch_needed: bool,
     /// The number of files that were not read from each node.
     skipped: BTreeMap<NodeId, usize>,
 }
@@ -103,7 +111,16 @@ pub(in crate::shards) struct FileSender<'a> {
 impl<'a> FileSender<'a> {
     pub(in crate::shards) fn new(mover: Mover<'a>, number: TenantId, progress: &'a mut FileProgress) -> Self {
         let members = mover.service.deps.outputs.nodes();
-        Self { mover, number, progress, members, batch: Vec::new(), batch_bytes: 0, skipped: BTreeMap::new() }
+        Self {
+            mover,
+            number,
+            progress,
+            members,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            is_batch_needed: false,
+            skipped: BTreeMap::new(),
+        }
     }
 
     /// Sends the files of the attempts that end in these records.
@@ -138,9 +155,10 @@ impl<'a> FileSender<'a> {
         let service = self.mover.service;
         let mut attempts = BTreeMap::new();
         for slice in wanted.chunks(ATTEMPTS_PER_READ) {
-            for (execution, before) in slice {
+            for (execution, sequence) in slice {
+                let before = service.deps.machine.read(|replica| replica.token_at(self.number, *sequence));
                 if let Some(row) = service.deps.read_models.execution(self.number, *execution)?
-                    && let Some(attempt) = row.attempts.iter().rfind(|attempt| attempt.token < *before)
+                    && let Some(attempt) = row.attempts.iter().rfind(|attempt| attempt.token < before)
                     && let Some(node) = attempt.worker.storing_node()
                 {
                     let key = ArtifactKey {
@@ -156,6 +174,9 @@ impl<'a> FileSender<'a> {
                         is_moved: service.is_moved_attempt(self.number, attempt.token),
                         is_uploaded: uploads_output(&attempt.worker),
                         artifact_bytes: total_bytes(&attempt.artifacts),
+                        is_needed: row.id.is_step()
+                            && attempt.number == row.attempt
+                            && self.waits_for_files_of(row.run()),
                     };
                     attempts.insert((row.id, attempt.number), stored);
                 }
@@ -163,6 +184,25 @@ impl<'a> FileSender<'a> {
             tokio::task::yield_now().await;
         }
         Ok(attempts.into_values().collect())
+    }
+
+    /// Whether a run is open, and the move is not forced.
+    fn waits_for_files_of(&self, run: ExecutionId) -> bool {
+        let tenant = self.mover.tenant;
+        self.mover.service.deps.machine.read(|replica| {
+            replica.format() >= STALLS_SINCE
+                && replica.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
+                && replica.frozen(tenant).map_or(replica, |frozen| frozen).execution(run).is_some()
+        })
+    }
+
+    /// Records why the move waits, so that every node can show it.
+    async fn set_stall(&self, reason: Option<Arc<str>>) -> Result<(), LinkError> {
+        let known = |replica: &Replica| replica.residencies().get(self.mover.tenant)?.stall.clone();
+        if self.mover.service.deps.machine.read(known) != reason {
+            self.mover.commit(ShardStep::Stall(reason.clone(), Since)).await?;
+        }
+        reason.map_or(Ok(()), |reason| Err(LinkError::Unavailable(reason.to_string())))
     }
 
     async fn send(mut self, attempts: &[StoredAttempt]) -> Result<(), LinkError> {
@@ -191,6 +231,9 @@ impl<'a> FileSender<'a> {
             }
         }
         self.flush().await?;
+        if attempts.iter().any(|attempt| attempt.artifact_bytes > 0) {
+            self.set_stall(None).await?;
+        }
         self.progress.sent.clear();
         // A short outage must not shorten the wait for a later one.
         self.progress.outages.retain(|_, outage| outage.last >= outage.first + NODE_TIMEOUT);
@@ -261,18 +304,26 @@ impl<'a> FileSender<'a> {
         for offset in (0..file_bytes).step_by(ARTIFACT_CHUNK_BYTES as usize) {
             let nodes = if attempt.is_moved { self.members.clone() } else { vec![node] };
             let (mut down, up): (Vec<_>, Vec<_>) =
-                nodes.into_iter().partition(|node| self.is_given_up(*node, file.kind));
+                nodes.into_iter().partition(|node| !attempt.is_needed && self.is_given_up(*node, file.kind));
             let bytes = u32::try_from(file_bytes - offset).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
             match self.mover.service.search_artifacts(&up, ArtifactRange { node, key, offset, bytes }).await {
                 Ok(content) => {
                     if !attempt.is_moved {
                         self.progress.outages.remove(&(node, file.kind));
                     }
+                    self.is_batch_needed |= attempt.is_needed;
                     self.push(Piece { file, file_bytes, offset, content: content.into() }).await?;
                     continue;
                 }
                 // They have expired.
                 Err(ArtifactReadError::Gone(_)) if offset == 0 => {}
+                Err(error) if attempt.is_needed => {
+                    let reason = format!(
+                        "an open run needs the artifacts of execution {}, but {error}",
+                        key.execution
+                    );
+                    return self.set_stall(Some(reason.into())).await;
+                }
                 Err(ArtifactReadError::Unreachable(node)) => {
                     self.note_outage(node, file.kind)?;
                     down.push(node);
@@ -325,6 +376,7 @@ impl<'a> FileSender<'a> {
         let Mover { service, tenant, epoch, to } = self.mover;
         let pieces = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
+        let is_needed = std::mem::take(&mut self.is_batch_needed);
         if pieces.is_empty() {
             return Ok(());
         }
@@ -339,6 +391,11 @@ impl<'a> FileSender<'a> {
         for problem in service.call::<Vec<String>>(to, &request).await? {
             if can_abort {
                 return Err(LinkError::Rejected(problem));
+            }
+            if is_needed {
+                return self
+                    .set_stall(Some(format!("an open run needs artifacts, but {problem}").into()))
+                    .await;
             }
             tracing::warn!(%tenant, problem, "a file of an attempt is not moved");
         }

@@ -6,6 +6,7 @@
 //! Invariant: a run ends only when none of its steps is open, so its resources are held until then.
 
 mod approvals;
+mod host_overlap;
 mod moves;
 mod retry;
 mod rollout;
@@ -20,6 +21,7 @@ use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
+use crate::agent::instance;
 use crate::event::{Event, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
@@ -114,6 +116,12 @@ impl Workflows {
     }
 }
 
+/// Whether an attempt of an execution may have started. One that was withdrawn from its host has not.
+fn has_begun(open: &Execution, format: u8) -> bool {
+    open.attempts > 0
+        && (format < instance::FORMAT || open.grant().is_some() || open.failures + open.losses > 0)
+}
+
 impl Replica {
     /// Whether moves are left over from an earlier command.
     pub(in crate::replica) fn has_due_runs(&self) -> bool {
@@ -144,12 +152,14 @@ impl Replica {
         result: Option<&Sealed>,
     ) {
         let Occurrence::Step { run, step, item, .. } = open.occurrence else { return };
-        let (step, executions) = (usize::from(step), &self.executions);
+        let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
             run.ended(step, item, open.id, status, result);
             if !was_stopped && run.has_reached_failure_limit(step) {
-                run.stop_waiting_hosts(step, |id| executions.get(id).is_none_or(|open| open.attempts > 0));
+                run.stop_waiting_hosts(step, |id| {
+                    executions.get(id).is_none_or(|open| has_begun(open, format))
+                });
             }
         });
     }
@@ -157,7 +167,7 @@ impl Replica {
     /// Whether an execution must not begin, because too many other hosts of its step have failed.
     pub(in crate::replica) fn is_past_failure_limit(&self, open: &Execution) -> bool {
         let Occurrence::Step { run, step, .. } = open.occurrence else { return false };
-        open.attempts == 0
+        !has_begun(open, self.format)
             && self.workflow_run(run).is_some_and(|run| run.has_reached_failure_limit(step.into()))
     }
 

@@ -8,7 +8,7 @@ use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
-use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage, Status};
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
@@ -17,6 +17,7 @@ use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
 use crate::replica::chains::condition::{Unmet, verdict};
+use crate::task::definition::Overlap;
 use crate::task::listening::has_values;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
@@ -50,7 +51,7 @@ impl ApplyContext<'_> {
         }
         let Some(open) = self.replica.executions.get(&execution) else { return false };
         let (attempt, holder) = (open.attempts.saturating_add(1), Holder::Cluster { since: Since });
-        self.record(open.tenant, Event::TaskStarted { task: open.task, execution, attempt, holder });
+        self.record_attempt(open.tenant, open.task, execution, attempt, holder);
         let run = self.replica.workflow_run(execution);
         self.charge(run.map_or(0, |run| run.definition.size() + planning_cost(&run.plan)));
         true
@@ -80,6 +81,8 @@ impl ApplyContext<'_> {
         let Some(next) = run.next_move() else { return false };
         // Every record of a run searches its steps for the next move.
         self.charge(run.plan.steps.iter().map(|step| VISIT_COST + step.needs.len()).sum());
+        let stopped =
+            if let Move::Stop(step) = next { self.replica.executions.get(&step).cloned() } else { None };
         for event in
             (Decider { context: self, replica: self.replica, whole: &whole, run, now: self.at }).events(next)
         {
@@ -88,6 +91,7 @@ impl ApplyContext<'_> {
             }
             self.record(whole.tenant, event);
         }
+        stopped.iter().for_each(|step| self.continue_after(step));
         self.continue_after(&whole);
         true
     }
@@ -124,11 +128,32 @@ impl Decider<'_, '_> {
                 open.and_then(|open| execution_rules::stop(open, cause)).into_iter().collect()
             }
             Move::Decide(step) => self.decide(step),
-            Move::StartItem(step, item) => vec![match self.reason_to_skip_host(step, item) {
-                Some(reason) => self.skipped(step, Some(item), reason),
-                None => self.scheduled(step, Some(item), false),
-            }],
+            Move::StartItem(step, item) => match self.reason_to_skip_host(step, item) {
+                Some(reason) => vec![self.skipped(step, Some(item), reason)],
+                None => self.start_item(step, item),
+            },
             Move::Finish => vec![self.finished()],
+        }
+    }
+
+    /// Starts an item, under the overlap policy if it is a host's.
+    fn start_item(&self, step: usize, item: u32) -> Vec<Event> {
+        let rivals =
+            self.host(step, item).map(|host| self.context.rivals_on_host(self.whole, &self.run.plan, &host));
+        let rivals = rivals.unwrap_or_default();
+        let skipped = |reason| vec![self.skipped(step, Some(item), reason)];
+        match self.whole.rules.overlap {
+            Overlap::Skip if !rivals.is_empty() => skipped(SkipReason::Overlap),
+            Overlap::QueueOne if rivals.iter().any(|rival| rival.stage == Stage::Held) => {
+                skipped(SkipReason::OverlapQueueFull)
+            }
+            Overlap::CancelRunning => {
+                let stops =
+                    rivals.iter().filter_map(|rival| execution_rules::stop(rival, CancelCause::Superseded));
+                let is_held = rivals.iter().any(|rival| rival.grant().is_some());
+                stops.chain([self.scheduled(step, Some(item), is_held)]).collect()
+            }
+            _ => vec![self.scheduled(step, Some(item), !rivals.is_empty())],
         }
     }
 

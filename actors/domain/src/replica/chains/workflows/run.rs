@@ -76,6 +76,17 @@ pub(super) enum Move {
     Finish,
 }
 
+/// Where a run of one step stands with a host.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum HostItem {
+    /// It may get an execution.
+    Pending,
+    /// It got this execution, or was skipped.
+    Begun(Occurrence),
+    /// The run has nothing more for it.
+    Absent,
+}
+
 impl WorkflowRun {
     pub(super) fn new(
         tenant: TenantId,
@@ -132,6 +143,24 @@ impl WorkflowRun {
     /// The open executions of its steps.
     pub fn open_steps(&self) -> impl Iterator<Item = ExecutionId> {
         self.steps.iter().flat_map(|step| &step.open).copied()
+    }
+
+    /// The item of a host in the first step. `run` is the run's execution.
+    pub(super) fn item_on(&self, run: ExecutionId, host: &str) -> HostItem {
+        let Some(state) = self.steps.first().filter(|state| state.is_decided) else {
+            return HostItem::Pending;
+        };
+        match state.matrix.as_ref().and_then(|matrix| matrix.position_of_host(host)) {
+            Some(item) if item >= state.next_item => HostItem::Pending,
+            Some(item) => HostItem::Begun(Occurrence::Step {
+                run,
+                round: self.round,
+                step: 0,
+                item: Some(item),
+                since: Since,
+            }),
+            None => HostItem::Absent,
+        }
     }
 
     pub(super) fn next_move(&self) -> Option<Move> {

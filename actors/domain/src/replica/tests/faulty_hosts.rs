@@ -1,0 +1,196 @@
+//! Hosts that are cloned, silent, blocked or slow, and hosts after a restore.
+
+use super::agents::{each, named, on, one, succeeded};
+use super::*;
+use crate::agent::instance::{self, Instance, InstanceReport, InstanceRequest, Standing};
+use crate::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, Hosts, IfOffline};
+use crate::codec::Since;
+use crate::execution::state::Stage;
+use crate::execution::waits::Wait;
+
+/// A process on the machine `lock`, whose identifier is also its start time.
+fn process(id: u64, lock: u64) -> InstanceReport {
+    InstanceReport::of(Instance::new(id, Some(lock), Span(id), format!("process {id}").into()))
+}
+
+impl World {
+    /// The instance 1 runs as each agent.
+    fn with_instances(names: &str, definition: &Definition) -> Self {
+        let mut world = Self::with_agents(names, definition);
+        world.scheduler(Request::AdoptFormat { version: instance::FORMAT, since: Since }).expect("adopted");
+        names.split(' ').for_each(|name| drop(world.attend(name, process(1, 1))));
+        world
+    }
+
+    fn host(&self, name: &str) -> AgentId {
+        (self.tenant(), name.into())
+    }
+
+    fn request_instance(&mut self, request: InstanceRequest) {
+        self.observe(AgentRequest::Instance(request, Since));
+    }
+
+    /// Sends a report that repeats the instance's probe, and returns its standing.
+    fn attend(&mut self, name: &str, mut report: InstanceReport) -> Standing {
+        let (agent, id) = (self.host(name), report.instance.id);
+        report.probe = self.replica.standing_of(&agent, id).1;
+        self.request_instance(InstanceRequest::Report(agent.clone(), Some(report)));
+        self.replica.standing_of(&agent, id).0
+    }
+
+    fn accept_on(&mut self, name: &str, instance: u64) {
+        self.request_instance(InstanceRequest::Accept(
+            self.host(name),
+            instance,
+            vec![self.attempt_on(name)],
+        ));
+    }
+
+    fn recorded(&self, name: &str) -> usize {
+        self.count(|event| event.name() == name)
+    }
+
+    fn withdraw_from(&mut self, name: &str) {
+        self.request_instance(InstanceRequest::Withdraw(vec![self.attempt_on(name)]));
+    }
+}
+
+#[test]
+fn a_restart_inherits_the_agent_and_a_clone_is_refused() {
+    let mut world = World::with_instances("a", &on(one()));
+    assert_eq!(world.attend("a", process(2, 1)), Standing::Current);
+    assert_eq!([0; 2].map(|_| world.attend("a", process(3, 2))), [Standing::Waiting, Standing::Waiting]);
+    world.attend("a", process(2, 1));
+    assert_eq!(world.attend("a", process(3, 2)), Standing::Refused("process 2".into()));
+    assert_eq!(world.recorded("AgentDuplicated"), 1);
+    world.now += 300_000;
+    assert_eq!((world.attend("a", process(2, 1)), world.recorded("AgentUnique")), (Standing::Current, 1));
+}
+
+#[test]
+fn a_claimant_takes_over_from_a_silent_instance_but_a_delayed_request_does_not() {
+    let mut world = World::with_instances("a", &on(one()));
+    assert_eq!(world.attend("a", process(2, 2)), Standing::Waiting);
+    world.now += 10_000;
+    assert_eq!(world.attend("a", process(2, 2)), Standing::Current);
+    for _ in 0..3 {
+        world.request_instance(InstanceRequest::Report(world.host("a"), Some(process(1, 1))));
+        world.now += 10_000;
+        assert_eq!(world.attend("a", process(2, 2)), Standing::Current);
+    }
+    assert_eq!(world.recorded("AgentDuplicated"), 0);
+}
+
+#[test]
+fn an_offer_that_is_not_accepted_goes_to_another_host_even_at_most_once() {
+    let mut world = World::with_instances("a b", &Definition { delivery: Delivery::AtMostOnce, ..on(one()) });
+    world.run_patch();
+    world.accept_on("a", 7);
+    world.withdraw_from("a");
+    assert_eq!(world.busy_hosts(), "b");
+    world.accept_on("b", 1);
+    world.withdraw_from("b");
+    world.run_patch();
+    assert_eq!(world.busy_hosts(), "b");
+    world.attend("a", process(1, 1));
+    assert_eq!(world.busy_hosts(), "a b");
+}
+
+#[test]
+fn a_host_that_is_blocked_or_stopped_is_treated_by_if_offline_at_once() {
+    let blocked = InstanceReport { obstacle: Some("the disk is full".into()), ..process(1, 1) };
+    for report in [blocked, InstanceReport { is_stopping: true, ..process(1, 1) }] {
+        let mut world = World::with_instances("a", &on(Hosts { if_offline: IfOffline::Fail, ..named("a") }));
+        world.run_patch();
+        world.attend("a", report);
+        assert_eq!((world.recorded("TaskFailed"), world.open().len()), (1, 0));
+    }
+}
+
+#[test]
+fn an_overdue_attempt_is_retried_only_if_its_host_has_killed_it() {
+    let retry = Retry { max_attempts: 2, ..Retry::NONE };
+    for (is_killed, end) in [(true, "TaskRetry"), (false, "TaskTimedOut")] {
+        let mut world =
+            World::with_instances("a", &Definition { timeout: Span::seconds(5), retry, ..on(one()) });
+        world.run_patch();
+        world.accept_on("a", 1);
+        let (agent, (execution, token)) = (world.host("a"), world.attempt_on("a"));
+        for (later_ms, overdue) in [(4_000, 0), (1_000, 1), (9_000, 1)] {
+            world.now += later_ms;
+            world.request_instance(InstanceRequest::Overdue(agent.clone(), vec![((execution, token), true)]));
+            assert_eq!((world.recorded("AttemptOverdue"), world.recorded(end)), (overdue, 0));
+        }
+        world.now += 1_000;
+        if is_killed {
+            let update = AttemptUpdate {
+                agent: agent.clone(),
+                execution,
+                token,
+                stored_on: None,
+                end: Some(AgentEnd::Lost),
+            };
+            world.observe(AgentRequest::UpdateAttempts(vec![update]));
+        }
+        world.request_instance(InstanceRequest::Overdue(agent, vec![((execution, token), true)]));
+        assert_eq!(world.recorded(end), 1);
+    }
+}
+
+#[test]
+fn a_silent_host_holds_up_no_other_under_any_overlap_policy() {
+    for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::CancelRunning] {
+        let mut world = World::with_instances("a b", &Definition { overlap, ..on(each()) });
+        world.run_patch();
+        world.accept_on("a", 1);
+        for _ in 0..4 {
+            assert_eq!(world.busy_hosts(), "a b", "{overlap:?}");
+            world.end_on("b", succeeded());
+            world.run_patch();
+        }
+        let held = world.open().iter().filter(|open| open.stage == Stage::Held).count();
+        let expected = match overlap {
+            Overlap::Skip => 0,
+            Overlap::QueueAll => 4,
+            _ => 1,
+        };
+        assert_eq!(held, expected, "{overlap:?}");
+        world.end_on("a", succeeded());
+        assert_eq!(world.busy_hosts(), if held == 0 { "b" } else { "a b" }, "{overlap:?}");
+    }
+}
+
+#[test]
+fn an_occurrence_is_skipped_as_a_whole_while_all_hosts_are_busy_and_an_administrator_can_end_them() {
+    let mut world = World::with_instances("a b", &Definition { overlap: Overlap::Skip, ..on(each()) });
+    let run = world.run_patch();
+    let skipped = world.client(Request::RunTask { task: TaskId(1) });
+    assert!(matches!(skipped, Ok(Accepted::Execution { status: Status::Skipped, .. })), "{skipped:?}");
+    world.manage(AgentRequest::Instance(InstanceRequest::Abandon(run), Since)).expect("ended");
+    assert_eq!((world.recorded("TaskCancelled"), world.open().len()), (3, 0));
+}
+
+#[test]
+fn a_restored_attempt_waits_for_lost_after_and_each_restore_raises_the_tokens() {
+    let mut newest = 1_000;
+    for restored_at in [2_000_000, 2_020_000] {
+        let definition = Definition { lost_after: Some(Span::seconds(10)), ..on(one()) };
+        let mut world = World::with_instances("a", &definition);
+        let (execution, stamp) = (world.run_patch(), Timestamp(restored_at).into());
+        (world.now, world.index) = (restored_at, world.index + 2);
+        world.records.extend(world.replica.begin_restore(world.index - 1, stamp, instance::FORMAT, false));
+        world.records.extend(world.replica.revoke_open_work(world.index, stamp, true));
+        for (later_ms, is_granted) in [(0, false), (12_999, false), (1, true)] {
+            world.now += later_ms;
+            world
+                .scheduler(Request::WaitsOver(vec![(execution, Wait::Retry { attempts: 1 })]))
+                .expect("applied");
+            assert_eq!(world.open()[0].grant().is_some(), is_granted);
+        }
+        let token = world.attempt_on("a").1;
+        assert!(
+            token > newest && token < 1 << 53 && !world.replica.is_inherited_token(world.tenant(), token)
+        );
+        newest = token + 1_000;
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests of a session against a host and responses that the test controls.
+
+use std::io;
+
+use escapement_domain::agent::borrowed::Borrowed;
+use escapement_domain::agent::loan::{LentDecision, LentOccurrence};
+use escapement_domain::agent::protocol::{Chunk, LoanAssignment, LoanTerms, SyncResponse};
+use escapement_domain::codec;
+use escapement_domain::command::{Programs, WorkerCapabilities};
+use escapement_domain::identifier::ExecutionId;
+use futures::future::{BoxFuture, pending};
+
+use super::*;
+use crate::agent::{AgentDependencies, Cluster, Ledger, SyncError};
+use crate::ports::{Clock, Entropy};
+
+/// A host with many ended attempts, and the outcome of one lent occurrence.
+struct BusyHost;
+
+impl Supervisors for BusyHost {
+    fn now(&self) -> Duration {
+        Duration::ZERO
+    }
+    fn attempts(&self) -> Vec<LocalAttempt> {
+        let ended = |number| LocalAttempt {
+            id: (ExecutionId(number), 1),
+            spooled: Position::default(),
+            end: Some(AgentEnd::Lost),
+        };
+        (0..100).map(ended).collect()
+    }
+    fn start(&self, _: AttemptId, _: EncodedOrder, _: Option<Duration>) -> io::Result<()> {
+        Ok(())
+    }
+    fn extend(&self, _: AttemptId, _: Duration) {}
+    fn cancel(&self, _: AttemptId) {}
+    fn kill(&self, _: AttemptId) {}
+    fn forget(&self, _: AttemptId) {}
+    fn read(&self, _: AttemptId, _: Position, _: usize) -> io::Result<(Vec<Chunk>, Vec<u8>)> {
+        Ok(Default::default())
+    }
+    fn changed(&self) -> BoxFuture<'static, ()> {
+        Box::pin(pending())
+    }
+}
+
+impl Ledger for BusyHost {
+    fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
+        let (task, at) = (TaskId(1), Timestamp(1));
+        let occurrences = vec![LentOccurrence { at, token: 1 }];
+        let terms = LoanTerms {
+            occurrences,
+            following: None,
+            misfire: Default::default(),
+            jitter: Span::ZERO,
+            is_exclusive: false,
+            order: None,
+        };
+        let mut entry = Borrowed::empty(task, Timestamp(0));
+        entry.follow(LoanAssignment {
+            task,
+            loan: 1,
+            until: at,
+            first_pending: Some(at),
+            recalled_at: None,
+            terms: Some(terms),
+        });
+        entry.record(LentDecision::Missed, at);
+        vec![(task, Ok(codec::encode(&entry)))]
+    }
+    fn store(&self, _: TaskId, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+    fn remove(&self, _: TaskId) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Cluster for BusyHost {
+    fn sync(&self, _: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        Box::pin(pending())
+    }
+}
+
+impl Clock for BusyHost {
+    fn now(&self) -> Timestamp {
+        Timestamp(1)
+    }
+    fn monotonic(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+impl Entropy for BusyHost {
+    fn bits(&self) -> u128 {
+        0
+    }
+}
+
+#[test]
+fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
+    let offers =
+        WorkerCapabilities { http: true, builtin: false, programs: Programs::Any, images: Vec::new() };
+    let (host, report) = (Arc::new(BusyHost), AgentReport { slots: 100, offers, facts: BTreeMap::new() });
+    let loans = Loans::load(&AgentDependencies {
+        cluster: host.clone(),
+        supervisors: host.clone(),
+        ledger: host.clone(),
+        clock: host.clone(),
+        entropy: host.clone(),
+        report: tokio::sync::watch::channel(report.clone()).1,
+    });
+    let mut session = Session::new(host.clone(), Arc::new(loans), 1);
+    for (is_lent, outcomes) in [(false, 1), (true, 0)] {
+        let known =
+            Known { stored: Position::default(), lost_after: WAIT_MAX, exclusive_task: None, is_lent };
+        session.known = host.attempts().iter().map(|local| (local.id, known)).collect();
+        assert_eq!(session.request(report.clone()).sync.loans[0].outcomes.len(), outcomes);
+    }
+}

@@ -1,0 +1,160 @@
+//! The invariants of hosts that must not affect each other, or be trusted.
+//!
+//! *independent*: a healthy host's occurrences run whatever other hosts do. With `run: each` and no batches, an
+//! occurrence is skipped or held for a host only because of that host's own executions. *accepted*: an attempt starts
+//! once, after its acceptance was committed. *blocked*: a host that cannot start work is granted none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_domain::agent::instance::InstanceFact;
+use escapement_domain::agent::{AgentEvent, Hosts, IfOffline, Labels};
+use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::execution::state::{Holder, Occurrence};
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::task::definition::{Definition, Overlap};
+
+use crate::evidence::{Evidence, Violation};
+use crate::hosts::witnessed_host;
+
+/// Whether the overlap policy of a task applies to each of its hosts.
+pub(super) fn has_independent_hosts(definition: &Definition) -> bool {
+    definition.hosts.as_ref().is_some_and(|hosts| hosts.is_each() && hosts.batch.is_empty())
+}
+
+/// A task with independent hosts that do not allow overlap.
+struct HostTask {
+    hosts: Hosts,
+    /// Its open runs, each with the hosts that it is done with.
+    runs: BTreeMap<ExecutionId, BTreeSet<Arc<str>>>,
+    /// The open executions on hosts, each with its run and its host.
+    open: BTreeMap<ExecutionId, (ExecutionId, Arc<str>)>,
+    /// Those of them that are held, or belong to a retry, which never waits.
+    exempt: BTreeSet<ExecutionId>,
+}
+
+impl HostTask {
+    fn is_busy(&self, host: &str) -> bool {
+        self.open.values().any(|(_, other)| **other == *host)
+    }
+
+    fn is_running(&self, host: &str) -> bool {
+        self.open.iter().any(|(id, (_, other))| **other == *host && !self.exempt.contains(id))
+    }
+
+    /// Returns the problem of an event, if it has one.
+    fn read(&mut self, event: &Event, agents: &BTreeMap<Arc<str>, Arc<Labels>>) -> Option<String> {
+        match event {
+            Event::TaskScheduled {
+                execution,
+                occurrence: Occurrence::Step { run, round, .. },
+                binding,
+                held,
+                ..
+            } => {
+                let host = binding.as_ref()?.host.clone()?;
+                let is_wrong =
+                    if *held { !self.is_busy(&host) } else { *round == 1 && self.is_running(&host) };
+                self.open.insert(*execution, (*run, host.clone()));
+                self.exempt.extend((*held || *round > 1).then_some(execution));
+                is_wrong.then(|| format!("{execution} on {host} has held = {held}"))
+            }
+            Event::TaskSkipped { occurrence: Occurrence::Step { run, .. }, binding, reason, .. } => {
+                let host = binding.as_ref()?.host.clone()?;
+                self.runs.entry(*run).or_default().insert(host.clone());
+                let is_overlap = matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull);
+                (is_overlap && !self.is_busy(&host)).then(|| format!("run {run} skips {host}, which is idle"))
+            }
+            Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
+                self.runs.insert(*execution, BTreeSet::new());
+                matches!(event, Event::TaskScheduled { held: true, .. })
+                    .then(|| format!("run {execution} is held as a whole"))
+            }
+            // The model does not know which hosts `if_offline` would skip.
+            Event::TaskSkipped { scheduled_at, reason: SkipReason::Overlap, .. }
+                if self.hosts.if_offline != IfOffline::Skip =>
+            {
+                let matching =
+                    agents.iter().filter(|(name, labels)| self.hosts.selector.matches(name, labels));
+                let mut idle =
+                    matching.filter(|(name, _)| self.runs.values().all(|done| done.contains(*name)));
+                idle.next().map(|(name, _)| format!("{scheduled_at} is skipped although {name} is idle"))
+            }
+            Event::TaskReleased { execution, .. } => {
+                let is_early = self.open.get(execution).is_some_and(|(_, host)| self.is_running(host));
+                self.exempt.remove(execution);
+                is_early.then(|| format!("{execution} is released while its host is busy"))
+            }
+            Event::TaskCompleted { execution, .. }
+            | Event::TaskFailed { execution, .. }
+            | Event::TaskTimedOut { execution, .. }
+            | Event::TaskCancelled { execution, .. }
+            | Event::TaskLost { execution, .. } => {
+                self.runs.remove(execution);
+                let (run, host) = self.open.remove(execution)?;
+                self.runs.entry(run).or_default().insert(host);
+                None
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Checks every task with independent hosts, and every attempt on a host.
+pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
+    let mut tasks: BTreeMap<TaskId, HostTask> = BTreeMap::new();
+    let (mut agents, mut blocked, mut accepted) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+    let mut found = Vec::new();
+    let mut violate = |invariant, detail| found.push(Violation { invariant, detail });
+    for record in &evidence.records {
+        match &record.event {
+            Event::TaskCreated { task, definition, .. } => {
+                let definition = definition.open_definition().ok();
+                let exclusive =
+                    definition.filter(|it| has_independent_hosts(it) && it.overlap != Overlap::Allow);
+                let (runs, open, exempt) = Default::default();
+                tasks.extend(
+                    exclusive
+                        .and_then(|it| it.hosts)
+                        .map(|it| (*task, HostTask { hosts: *it, runs, open, exempt })),
+                );
+            }
+            Event::Agent(AgentEvent::Joined { name, labels, .. }, _) => {
+                drop(agents.insert(name.clone(), labels.clone()))
+            }
+            Event::Agent(AgentEvent::Instance { name, fact: InstanceFact::Obstacle(obstacle), .. }, _) => {
+                blocked.remove(name);
+                blocked.extend(obstacle.as_ref().map(|_| name));
+            }
+            Event::Agent(AgentEvent::Acceptance { execution, token, .. }, _) => {
+                accepted.entry((*execution, *token)).or_insert(evidence.committed_at(record));
+            }
+            // A host starts a lent occurrence on its own.
+            Event::TaskStarted { execution, holder: Holder::Agent { lent: Some(lent), .. }, .. } => {
+                accepted.insert((*execution, lent.token), 0);
+            }
+            Event::TaskStarted { execution, holder: Holder::Agent { name, .. }, .. }
+                if blocked.contains(name) =>
+            {
+                violate("blocked", format!("{execution} is granted to {name}, which cannot start work"));
+            }
+            Event::TaskLost { execution, cause, .. } => {
+                accepted.extend(cause.lost_token().map(|token| ((*execution, token), 0)))
+            }
+            _ => {}
+        }
+        if let Some(task) = record.event.task().and_then(|task| tasks.get_mut(&task)) {
+            task.read(&record.event, &agents).into_iter().for_each(|detail| violate("independent", detail));
+        }
+    }
+    for attempt in evidence.attempts.iter().filter(|attempt| witnessed_host(attempt.node).is_some()) {
+        let (execution, token) = (attempt.execution, attempt.token);
+        if accepted.remove(&(execution, token)).is_none_or(|at| at > attempt.started) {
+            violate(
+                "accepted",
+                format!("{execution} started under token {token} again, or without an acceptance"),
+            );
+        }
+    }
+    found
+}

@@ -1,0 +1,124 @@
+//! Real agents that are cloned, reverted, frozen, dead, or unable to write.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::agents::{fleet, on_web, start_counting};
+use crate::harness::agent::{CountingJob, listed_agent};
+use crate::harness::api::{Api, items, text};
+use crate::harness::definitions::{await_status, every_second, execution, executions, run, with};
+use crate::harness::program::{escapement, is_process_alive, run_cli};
+use crate::harness::target::Target;
+use crate::harness::wait::{eventually, until, within};
+
+/// Receives the default events.
+fn notified(api: &Api) -> Target {
+    let receiver = Target::start();
+    let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } }).to_string();
+    api.send("PUT", "/api/notifications/team", &[], Some(&rule)).expect(201);
+    receiver
+}
+
+#[track_caller]
+fn await_message(receiver: &Target, event: &str) -> String {
+    eventually(event, || receiver.calls().into_iter().map(|call| call.body).find(|body| body.contains(event)))
+}
+
+#[test]
+fn a_copy_of_a_running_agent_is_refused_and_reported() {
+    let (cluster, api, agents) = fleet(1);
+    let (receiver, job, copy) = (notified(&api), CountingJob::new(), cluster.scratch_dir().join("copy"));
+    let id = start_counting(&api, &job);
+    assert!(Command::new("cp").arg("-a").args([&agents[0].data(), &copy]).status().unwrap().success());
+    let (_, [address, _]) = cluster.addresses().next().expect("a node");
+    let (address, copy) = (format!("http://{address}"), copy.display().to_string());
+    let refused =
+        escapement(&["agent", "run", "--address", &address, "--allow", "/bin/sh", "--data", &copy]).expect(1);
+    let original = agents[0].data().display().to_string();
+    assert!(refused.err.contains("already runs as") && refused.err.contains(&original), "{refused:?}");
+    let message = await_message(&receiver, "AgentDuplicated");
+    assert!(message.contains(&original) && message.contains(&copy), "{message}");
+    job.release();
+    job.assert_ran_once(&api, &await_status(&api, &id, "succeeded"));
+}
+
+#[test]
+fn an_attempt_that_a_reverted_host_does_not_know_is_lost_and_never_sent_again() {
+    let (cluster, api, mut agents) = fleet(1);
+    let job = CountingJob::new();
+    let task = with(on_web("once", &job.script("0.1", 1)), json!({ "delivery": "at_most_once" }));
+    let id = run(&api, &api.create_id(&task));
+    job.await_progress();
+    agents[0].process.kill();
+    for attempt in fs::read_dir(agents[0].data().join("attempts")).unwrap().flatten() {
+        fs::remove_file(attempt.path().join("entry")).unwrap();
+    }
+    agents[0].restart_as(&cluster, |command| command);
+    await_status(&api, &id, "lost");
+    assert_eq!(job.starts().len(), 1);
+}
+
+#[test]
+fn a_host_that_cannot_write_gets_no_work_until_it_can() {
+    let (_cluster, api, agents) = fleet(1);
+    let (receiver, journal) = (notified(&api), agents[0].data().join("attempts"));
+    // Permissions would not stop root.
+    fs::remove_dir(&journal).unwrap();
+    fs::write(&journal, "").unwrap();
+    let id = run(&api, &api.create_id(&on_web("waits", "true")));
+    assert!(await_message(&receiver, "AgentBlocked").contains("cannot write to"));
+    assert!(listed_agent(&api, "web-1").expect("listed")["problems"]["blocked"].is_string());
+    await_status(&api, &id, "queued");
+    fs::remove_file(&journal).unwrap();
+    fs::create_dir(&journal).unwrap();
+    await_status(&api, &id, "succeeded");
+    await_message(&receiver, "AgentUnblocked");
+}
+
+#[test]
+fn a_dead_host_holds_up_no_other_and_its_attempt_can_be_ended() {
+    let (_cluster, api, mut agents) = fleet(2);
+    let job = CountingJob::new();
+    let line = format!("[ \"$1\" = web-2 ] || {{ {}; }}", job.script("0.1", 1));
+    let action =
+        json!({ "type": "process", "program": "/bin/sh", "args": ["-c", line, "sh", "{{matrix.host}}"] });
+    let fields = json!({ "trigger": every_second(), "action": action, "hosts": { "run": "each" } });
+    let task = api.create_id(&with(on_web("beat", ""), fields));
+    job.await_progress();
+    agents[0].process.kill();
+    let succeeded = || executions(&api, &task).iter().filter(|run| run["status"] == "succeeded").count();
+    let before = succeeded();
+    until("the other host keeps its schedule", || succeeded() >= before + 3);
+    let first = text(executions(&api, &task).iter().min_by_key(|run| text(run, "id")).expect("a run"), "id");
+    let steps = items(&api.get(&format!("/api/executions?run_id={first}")));
+    let stuck = text(
+        steps.iter().find(|step| step["status"] == "running" && step["host"] == "web-1").expect("open"),
+        "id",
+    );
+    run_cli(&api, &["execution", "cancel", &stuck, "--force"], None).expect(0);
+    assert_eq!(execution(&api, &stuck)["status"], "cancelled");
+    assert_eq!(job.starts().len(), 1);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_cluster_ends_an_attempt_whose_supervisor_is_frozen() {
+    let (_cluster, api, agents) = fleet(1);
+    let job = CountingJob::new();
+    let id =
+        run(&api, &api.create_id(&with(on_web("stuck", &job.script("0.1", 1)), json!({ "timeout": "5s" }))));
+    job.await_progress();
+    let attempt =
+        fs::read_dir(agents[0].data().join("attempts")).unwrap().flatten().next().expect("an attempt");
+    let entry: Value = serde_json::from_slice(&fs::read(attempt.path().join("entry")).unwrap()).unwrap();
+    let supervisor = entry["supervisor"]["pid"].as_i64().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+    kill_process(supervisor.expect("a process"), Signal::STOP).unwrap();
+    within(Duration::from_secs(90), "it times out", || {
+        (execution(&api, &id)["status"] == "timed_out").then_some(())
+    });
+    assert!(!is_process_alive(job.starts()[0]));
+}
