@@ -29,6 +29,10 @@ pub const LOSSES_PER_COMMAND_MAX: usize = 512;
 pub const TENANT_TASKS_PER_COMMAND_MAX: usize = 10_000;
 /// Open executions that one task may have.
 pub const OPEN_EXECUTIONS_PER_TASK_MAX: usize = 1_000;
+/// The open executions of a task up to which jobs are accepted and timers fire.
+pub const JOBS_PER_TASK_MAX: usize = 1_000_000;
+/// The jobs of one bulk start.
+pub const STARTS_PER_COMMAND_MAX: usize = 1_000;
 /// Maximum age of an occurrence that was due during a pause and still runs when its task is resumed.
 pub const PAUSE_CATCH_UP_MAX: Span = Span::hours(1);
 /// How far logged time may be ahead of the leader's clock before it is set back: leaders' clocks may differ

@@ -1,13 +1,17 @@
-//! The actor of one task. It executes client commands one at a time.
+//! The actor of one task. It executes changes one at a time, and starts and workers' reports concurrently.
 //!
-//! While a command is in flight, later ones wait in a bounded mailbox. Does not contain: attempt results
+//! Invariant: a change is proposed after all earlier commands have their responses, and before any later one. Does not contain: attempt results
 //! (which reach the log in batched reports), timers, or any state that cannot be dropped.
 
+use std::sync::Arc;
+
 use actix::fut::wrap_future;
-use actix::{Actor, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message};
+use actix::{Actor, Addr, AsyncContext, Context, Handler, Message};
 use escapement_domain::command::{Client, Origin, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::{CommandResponse, Rejection};
+use escapement_domain::workflow::WorkflowRequest;
+use tokio::sync::RwLock;
 
 use super::drafting::{ExistingTask, SubmissionTimes, new_task, update};
 use super::occurrences::TaskSchedule;
@@ -15,8 +19,10 @@ use super::proposing::{Proposer, execute_idempotently, refusal};
 use super::router::{InFlight, Submit};
 use crate::intent::{Intent, Submission, SubmitError};
 
-/// Maximum queued commands per task.
-const MAILBOX_CAPACITY: usize = 64;
+/// Maximum commands per task that are queued or in flight.
+pub(super) const COMMANDS_MAX: usize = 4_096;
+/// How many of them may have to wait for each other.
+pub(super) const CHANGES_MAX: usize = 64;
 /// Maximum retries of a command because an occurrence became due meanwhile.
 const ROUNDS_MAX: usize = 16;
 
@@ -24,6 +30,8 @@ const ROUNDS_MAX: usize = 16;
 pub(super) struct ExecuteCommand {
     pub(super) submit: Submit,
     pub(super) in_flight: InFlight,
+    /// Present unless it [is independent](is_independent).
+    pub(super) change: Option<InFlight>,
 }
 
 impl Message for ExecuteCommand {
@@ -32,16 +40,18 @@ impl Message for ExecuteCommand {
 
 /// See the [module](self).
 pub(super) struct TaskActor {
-    pub(super) task: TaskId,
-    pub(super) proposer: Proposer,
+    task: TaskId,
+    proposer: Proposer,
+    /// Independent commands share it, and a change has it alone.
+    turn: Arc<RwLock<()>>,
 }
 
 impl TaskActor {
     /// Starts the actor with its full mailbox capacity, because commands may arrive before it first runs.
-    pub(super) fn activate(self) -> Addr<Self> {
+    pub(super) fn activate(task: TaskId, proposer: Proposer) -> Addr<Self> {
         Self::create(|ctx| {
-            ctx.set_mailbox_capacity(MAILBOX_CAPACITY);
-            self
+            ctx.set_mailbox_capacity(COMMANDS_MAX);
+            Self { task, proposer, turn: Arc::default() }
         })
     }
 }
@@ -53,7 +63,11 @@ impl Actor for TaskActor {
 impl Handler<ExecuteCommand> for TaskActor {
     type Result = ();
 
-    fn handle(&mut self, ExecuteCommand { submit, in_flight }: ExecuteCommand, ctx: &mut Self::Context) {
+    fn handle(
+        &mut self,
+        ExecuteCommand { submit, in_flight, change }: ExecuteCommand,
+        ctx: &mut Self::Context,
+    ) {
         let Submit { submission, reply } = submit;
         if reply.is_closed() {
             // The caller is gone and may retry with the same id.
@@ -61,17 +75,44 @@ impl Handler<ExecuteCommand> for TaskActor {
         }
         let proposer = self.proposer.clone();
         let task = self.task;
-        let response = async move {
-            execute_idempotently(&proposer, submission, |submission| {
-                execute(proposer.clone(), task, submission)
-            })
-            .await
-        };
-        ctx.wait(wrap_future(response).map(move |response, _: &mut Self, _| {
+        // No change is under way, or this message would still be in the mailbox.
+        let shared = change.is_none().then(|| self.turn.clone().try_read_owned().ok()).flatten();
+        let respond = async move {
+            let execute = |submission| execute(proposer.clone(), task, submission);
             // The caller may have stopped waiting.
-            let _ = reply.send(response);
-            drop(in_flight);
-        }));
+            let _ = reply.send(execute_idempotently(&proposer, submission, execute).await);
+            drop((in_flight, change));
+        };
+        if let Some(shared) = shared {
+            // The actor's own futures would stand still while it waits for a change.
+            tokio::task::spawn_local(async move {
+                respond.await;
+                drop(shared);
+            });
+        } else {
+            let turn = self.turn.clone();
+            ctx.wait(wrap_future(async move {
+                let _alone = turn.write().await;
+                respond.await;
+            }));
+        }
+    }
+}
+
+/// Whether a command need not wait for the response to an earlier one, so that both can share a log entry. The starts of a
+/// metered task would only compete for the entry's budget.
+pub(super) fn is_independent(proposer: &Proposer, Submission { client, intent }: &Submission) -> bool {
+    match intent {
+        Intent::OfTask(_, Request::CompleteAttempt { .. } | Request::ReportProgress { .. }) => true,
+        Intent::OfTask(
+            task,
+            Request::RunTask { .. }
+            | Request::Workflow(WorkflowRequest::Run { .. } | WorkflowRequest::RunMany { .. }, _),
+        ) => proposer.machine().read(|replica| {
+            let task = replica.tenant_number(&client.tenant).and_then(|tenant| replica.task(tenant, *task));
+            task.is_some_and(|task| task.takes_jobs() && !task.is_metered())
+        }),
+        _ => false,
     }
 }
 

@@ -161,7 +161,7 @@ fn adds_work(request: &Request) -> bool {
             | Request::CommitStaged { .. }
             | Request::UpdateTask { .. }
             | Request::RunTask { .. }
-            | Request::Workflow(WorkflowRequest::Run { .. }, _)
+            | Request::Workflow(WorkflowRequest::Run { .. } | WorkflowRequest::RunMany { .. }, _)
             | Request::RetryExecution(_)
             | Request::RetryRun(_)
             | Request::Backfill { .. }

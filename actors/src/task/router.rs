@@ -15,7 +15,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::response::CommandResponse;
 use tokio::sync::oneshot;
 
-use super::actor::{ExecuteCommand, TaskActor};
+use super::actor::{CHANGES_MAX, COMMANDS_MAX, ExecuteCommand, TaskActor, is_independent};
 use super::proposing::{Proposer, execute_idempotently};
 use super::{TaskRouterDependencies, bulk};
 use crate::intent::{Submission, SubmitError};
@@ -45,8 +45,12 @@ impl Message for Submit {
 pub(super) struct InFlight(Arc<()>);
 
 impl InFlight {
+    fn count(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
+
     fn is_idle(&self) -> bool {
-        Arc::strong_count(&self.0) == 1
+        self.count() == 0
     }
 }
 
@@ -63,6 +67,7 @@ pub(super) struct TaskRouterActor {
 struct Registered {
     address: Addr<TaskActor>,
     in_flight: InFlight,
+    changes: InFlight,
     used_at: Duration,
 }
 
@@ -89,14 +94,28 @@ impl TaskRouterActor {
         let now = self.dependencies.clock.monotonic();
         let registered = self.tasks.entry(key).or_insert_with(|| activate(task, proposer));
         registered.used_at = now;
-        let command = ExecuteCommand { submit, in_flight: registered.in_flight.clone() };
+        let is_change = !is_independent(proposer, &submit.submission);
+        // A change is still accepted while starts use up the other limit.
+        let (count, count_max) = match is_change {
+            true => (registered.changes.count(), CHANGES_MAX),
+            false => (registered.in_flight.count(), COMMANDS_MAX - CHANGES_MAX),
+        };
+        if count >= count_max {
+            return refuse(submit, SubmitError::Busy);
+        }
+        let command_of = |registered: &Registered, submit| ExecuteCommand {
+            submit,
+            in_flight: registered.in_flight.clone(),
+            change: is_change.then(|| registered.changes.clone()),
+        };
+        let command = command_of(registered, submit);
         match registered.address.try_send(command) {
             Ok(()) => {}
             Err(SendError::Full(command)) => refuse(command.submit, SubmitError::Busy),
             Err(SendError::Closed(ExecuteCommand { submit, .. })) => {
                 tracing::error!(%task, "a task's actor died; restarting it from the replicated state");
                 *registered = Registered { used_at: now, ..activate(task, proposer) };
-                let command = ExecuteCommand { submit, in_flight: registered.in_flight.clone() };
+                let command = command_of(registered, submit);
                 if let Err(error) = registered.address.try_send(command) {
                     refuse(error.into_inner().submit, SubmitError::Busy);
                 }
@@ -149,8 +168,13 @@ impl TaskRouterActor {
 }
 
 fn activate(task: TaskId, proposer: &Proposer) -> Registered {
-    let address = TaskActor { task, proposer: proposer.clone() }.activate();
-    Registered { address, in_flight: InFlight::default(), used_at: Duration::ZERO }
+    let address = TaskActor::activate(task, proposer.clone());
+    Registered {
+        address,
+        in_flight: InFlight::default(),
+        changes: InFlight::default(),
+        used_at: Duration::ZERO,
+    }
 }
 
 fn refuse(submit: Submit, error: SubmitError) {

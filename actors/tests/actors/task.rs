@@ -179,10 +179,28 @@ fn a_series_is_anchored_where_its_proposer_began_it_though_the_log_is_ahead() {
 }
 
 #[test]
-fn commands_of_one_task_go_one_at_a_time_and_too_many_are_refused() {
+fn starts_of_jobs_do_not_wait_for_each_other_and_keep_their_order_to_a_change() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, Definition { overlap: Overlap::Allow, ..noop(every(3_600)) }).await;
+        cluster.nodes[&1].log.set_faults(|faults| faults.delay = Duration::from_millis(100));
+        let request = |position| match position {
+            200 => Request::DeleteTask { task, expected_version: None },
+            _ => Request::RunTask { task },
+        };
+        let responses = (0..250).map(|position| cluster.submit(1, Intent::OfTask(task, request(position))));
+        let responses = futures::future::join_all(responses).await;
+        let accepted: Vec<_> =
+            responses.iter().map(|it| it.as_ref().expect("proposed").outcome.is_ok()).collect();
+        assert_eq!(accepted, [[true; 201].as_slice(), &[false; 49]].concat());
+    });
+}
+
+#[test]
+fn commands_of_one_task_go_one_at_a_time_and_too_many_are_refused() {
+    play(async {
+        let cluster = TestCluster::new(1, &[]);
+        let task = cluster.create(7, Definition { overlap: Overlap::QueueAll, ..noop(every(3_600)) }).await;
         cluster.nodes[&1].log.set_faults(|faults| faults.delay = Duration::from_millis(100));
         let responses: Vec<_> =
             (0..100).map(|_| cluster.submit(1, Intent::OfTask(task, Request::RunTask { task }))).collect();

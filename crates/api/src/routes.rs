@@ -81,6 +81,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(tasks::update, token(ChangeTasks, Task)),
     operation!(tasks::delete, token(ChangeTasks, Task)),
     operation!(tasks::run, token(OperateTasks, Task)),
+    operation!(tasks::run_many, token(OperateTasks, Task)),
     operation!(tasks::pause, token(OperateTasks, Task)),
     operation!(tasks::resume, token(OperateTasks, Task)),
     operation!(tasks::next, token(Read, Task)),
@@ -237,6 +238,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(reports::report, token(Read, Closed)),
     operation!(executions::workers, token(Read, Closed)),
     operation!(leasing::lease, token(Work, Queue("queue"))),
+    operation!(leasing::exchange, token(Work, Queue("queue"))),
     // The agent protocol. The credential of a join is the token in its body.
     operation!(agent_protocol::join, Access::Public),
     operation!(agent_protocol::sync, Access::AgentKey, MESSAGE_BYTES_MAX),

@@ -152,7 +152,7 @@ pub struct Attempt {
 /// The class of an attempt's failure, as matched by a task's `retry.retry_on`.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Failure {
-    /// `http_status`, `exit_code`, `signal`, `timeout`, `connection`, `other`, or `inputs`, which is never
+    /// `http_status`, `exit_code`, `signal`, `timeout`, `connection`, `other`, or `inputs` and `permanent`, which are never
     /// retried.
     pub class: String,
     /// The status, the exit code or the signal.
@@ -271,9 +271,18 @@ impl LogEnd {
     }
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
 /// Counts of executions.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Counts {
+    /// The number of pending timers; absent if there are none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    #[schema(required = false)]
+    pub pending_timers: u64,
     /// The number of executions per status.
     pub counts: BTreeMap<String, u64>,
     /// Executions that wait for a worker.
@@ -457,6 +466,7 @@ impl From<ExecutionCounts> for Counts {
             lateness_p99_ms: counts.lateness_p99_ms,
             workers: counts.workers,
             counts: by_status,
+            pending_timers: 0,
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Response types for external workers.
 
+use escapement_domain::identifier::ExecutionId;
 use escapement_service::executions::service::OpenExecutionState;
+use escapement_service::workers::exchange::ReportOutcome;
 use escapement_service::workers::leasing::{LeaseExtension as Extension, LeasedExecution};
 use escapement_telemetry::{SpanId, TraceId};
 use serde::de::Error as _;
@@ -49,6 +51,93 @@ pub struct LeaseExtension {
 pub struct StoredOutput {
     /// The number of the attempt's lines that the responding node has. Send it as the next `from`.
     pub stored: u64,
+}
+
+/// The executions of a bulk start.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct StartedExecutions {
+    /// Their ids, in the order of the request.
+    pub ids: Vec<String>,
+}
+
+impl StartedExecutions {
+    /// Converts the ids.
+    #[must_use]
+    pub fn of(ids: &[ExecutionId]) -> Self {
+        Self { ids: ids.iter().map(ToString::to_string).collect() }
+    }
+}
+
+/// The response to a worker's reports and its request for executions.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ExchangeResponse {
+    /// The result of each report, in the order of the request.
+    pub reports: Vec<ReportResult>,
+    /// The leased executions.
+    pub items: Vec<Leased>,
+}
+
+impl ExchangeResponse {
+    /// A response with these fields.
+    #[must_use]
+    pub fn new(reports: Vec<ReportResult>, items: Vec<Leased>) -> Self {
+        Self { reports, items }
+    }
+}
+
+/// The result of the report on one attempt.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReportResult {
+    /// The execution.
+    pub id: String,
+    /// The response to its output.
+    #[schema(required = true)]
+    pub output: Option<StoredOutput>,
+    /// The response to its heartbeat.
+    #[schema(required = true)]
+    pub heartbeat: Option<LeaseExtension>,
+    /// Whether its completion was recorded. If not, and there is no error, send the output again from `stored`.
+    pub completed: bool,
+    /// Why a part failed. The later parts had no effect.
+    #[schema(required = true)]
+    pub error: Option<ReportError>,
+}
+
+impl ReportResult {
+    /// Converts an outcome, whose error is converted already.
+    #[must_use]
+    pub fn of(outcome: &ReportOutcome, error: Option<ReportError>) -> Self {
+        Self {
+            id: outcome.id.to_string(),
+            output: outcome.stored.map(|stored| StoredOutput { stored }),
+            heartbeat: outcome.extension.map(LeaseExtension::from),
+            completed: outcome.is_completed,
+            error,
+        }
+    }
+}
+
+/// The error that a separate request would have had.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ReportError {
+    /// The HTTP status.
+    pub status: u16,
+    /// The machine-readable error code.
+    pub code: String,
+    /// What is wrong, and what to do.
+    pub detail: String,
+}
+
+impl ReportError {
+    /// An error with these fields.
+    #[must_use]
+    pub fn new(status: u16, code: &str, detail: &str) -> Self {
+        Self { status, code: code.into(), detail: detail.into() }
+    }
 }
 
 impl Leased {

@@ -35,6 +35,9 @@ pub struct Binding {
     /// Set if `matrix` is abbreviated: the sequence of the record from which the whole item can be taken.
     #[serde(with = "Since::<23>")]
     pub matrix_record: Option<u64>,
+    /// Whether it is in its task's [backlog](crate::replica::backlog).
+    #[serde(with = "Since::<23>")]
+    pub is_backlog: bool,
 }
 
 impl Binding {

@@ -82,7 +82,7 @@ fn failed(execution: &Execution, ended: AttemptEnded, failure: &Failure, now: Ti
     };
     let retried = match &execution.rules.retry_on {
         Some(on) => on.covers(failure.class),
-        None => failure.class != FailureClass::Inputs,
+        None => !matches!(failure.class, FailureClass::Inputs | FailureClass::Permanent(_)),
     };
     if !retried {
         return give_up(ended, GiveUpCause::NotRetried);

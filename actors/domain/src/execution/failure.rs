@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Span;
 
@@ -30,6 +31,8 @@ pub enum FailureClass {
     Died,
     /// The worker's configuration does not allow it: nothing was sent or started.
     NotAllowed,
+    /// Its worker has reported that no retry can help.
+    Permanent(Since<23>),
 }
 
 impl FailureClass {
@@ -50,6 +53,7 @@ impl FailureClass {
             Self::Connection | Self::Unconnected => "connection",
             Self::Other | Self::Died | Self::NotAllowed => "other",
             Self::Inputs => "inputs",
+            Self::Permanent(_) => "permanent",
         }
     }
 
@@ -65,6 +69,7 @@ impl FailureClass {
             | Self::Other
             | Self::Inputs
             | Self::Died
+            | Self::Permanent(_)
             | Self::NotAllowed => None,
         }
     }

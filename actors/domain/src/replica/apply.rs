@@ -428,6 +428,9 @@ impl<'a> ApplyContext<'a> {
             Request::Workflow(WorkflowRequest::Run { task, parameters }, _) => {
                 self.run(*task, Some(parameters))
             }
+            Request::Workflow(WorkflowRequest::RunMany { task, parameters, .. }, _) => {
+                self.start_jobs(*task, parameters)
+            }
             Request::Workflow(WorkflowRequest::Decide(decision), _) => self.decide_approval(decision),
         }
     }
@@ -437,6 +440,7 @@ impl<'a> ApplyContext<'a> {
         self.continue_bulks();
         self.revoke_lost_attempts();
         self.continue_events();
+        self.cancel_orphans();
         Accepted::Done
     }
 
@@ -476,7 +480,7 @@ impl<'a> ApplyContext<'a> {
             else {
                 break;
             };
-            if self.cancel_if_owner_disabled(execution) {
+            if self.cancel_if_disallowed(execution) {
                 continue;
             }
             let Some(open) = self.replica.executions.get(&execution) else { break };

@@ -477,6 +477,7 @@ impl Replica {
             self.workflows.forget(id);
         }
         self.timers.closed(&open);
+        self.backlogs.closed(&open);
         self.backfill_execution_ended(open.occurrence);
         self.end_in_chain(&open, status, result_in(&record.event), record.header.sequence);
         self.publications.ended(open.occurrence);

@@ -8,7 +8,9 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
+use super::backlog::BACKLOG_SINCE;
 use super::unattended::UNATTENDED_SINCE;
+use crate::agent::AgentEvent;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult, ExecutionClaim, LeaseEnd};
 use crate::event::{Event, PlacementEvent, RequeueCause};
@@ -22,6 +24,10 @@ use crate::limits::{
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Requirement;
 use crate::timestamp::{Span, Timestamp};
+
+/// How long an execution waits that a worker has returned without starting it. It doubles with each attempt.
+const RETURN_DELAY_MIN: Span = Span::seconds(1);
+const RETURN_DELAY_MAX: Span = Span::minutes(1);
 
 impl ApplyContext<'_> {
     /// Leases queued executions to a worker of the client's tenant.
@@ -74,7 +80,7 @@ impl ApplyContext<'_> {
                 break;
             }
             let Some(execution) = self.replica.queue.next_of(self.tenant, queue) else { break };
-            if self.cancel_if_owner_disabled(execution) {
+            if self.cancel_if_disallowed(execution) {
                 continue;
             }
             let Some(open) = self.replica.executions.get(&execution) else { break };
@@ -176,6 +182,14 @@ impl ApplyContext<'_> {
     ) -> Result<Accepted, Rejection> {
         let (open, grant) = self.held(id, token, false)?;
         self.end_attempt(&open, &grant, outcome.clone());
+        let is_queued = self.replica.executions.get(&id).is_some_and(|open| open.stage == Stage::Queued);
+        if *outcome == AttemptOutcome::NotStarted && is_queued && self.replica.format >= BACKLOG_SINCE {
+            // The same worker would lease it again at once.
+            let delay = RETURN_DELAY_MIN.0 << open.attempts.saturating_sub(1).min(u8::BITS);
+            let until = self.at.plus(Span(delay).min(RETURN_DELAY_MAX));
+            let deferred = AgentEvent::Deferred { task: open.task, execution: id, until, since: Since };
+            self.record_agent(open.tenant, deferred);
+        }
         Ok(Accepted::Done)
     }
 

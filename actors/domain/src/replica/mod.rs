@@ -19,7 +19,7 @@
 //! | `window` | cached responses for repeated commands |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
-//! | `calendars`, `backfills`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
+//! | `calendars`, `backfills`, `backlog`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
 //! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
 //! | `snapshot`, `restoring`, `fencing`, `tenants` | snapshots, settling a state that was restored from a backup, its fencing tokens, and deleting a tenant |
 
@@ -27,6 +27,7 @@ pub mod agents;
 pub mod alerts;
 mod apply;
 pub mod backfills;
+pub mod backlog;
 pub mod bloom_index;
 mod breakers;
 pub mod budget;
@@ -164,6 +165,7 @@ pub struct Replica {
     legal_holds: LegalHolds,
     hooks: hooks::Hooks,
     timers: timers::Timers,
+    backlogs: backlog::Backlogs,
     agents: agents::Agents,
     restores: fencing::Restores,
     alerts: Alerts,
@@ -227,6 +229,7 @@ impl Default for Replica {
             legal_holds: LegalHolds::default(),
             hooks: hooks::Hooks::default(),
             timers: timers::Timers::default(),
+            backlogs: backlog::Backlogs::default(),
             agents: agents::Agents::default(),
             restores: fencing::Restores::default(),
             alerts: Alerts::default(),
@@ -426,6 +429,7 @@ impl Replica {
             || self.queue.next_workflow().is_some()
             || self.has_host_work()
             || self.publications.left_over()
+            || self.orphans().next().is_some()
             || self.monitors.is_migrating()
             || self.workers.values().any(|worker| worker.condition == Condition::Lost)
             || placement::next_grant(&self.queue, &self.workers).is_some()

@@ -36,8 +36,11 @@ impl Replica {
         let whole = if id.is_step() { self.executions.get(&occurrence.run_of(id)).cloned() } else { None };
         let source = match &whole {
             Some(whole) => self.source_of_step(whole, occurrence, binding.as_deref()),
-            None if record.event.lent().is_some() => self.open_lent(slot, id, occurrence),
-            None => self.open_in_task(slot, id, occurrence),
+            None if record.event.lent().is_some() => self.open_lent(slot, id),
+            None => {
+                let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
+                self.open_in_task(slot, id, !is_backlog && !matches!(occurrence, Occurrence::Timer { .. }))
+            }
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
@@ -85,6 +88,7 @@ impl Replica {
             self.backfill_execution_opened(occurrence);
             self.chains.began(&execution);
             self.timers.opened(&execution);
+            self.backlogs.opened(&execution, true);
             self.publications.began(occurrence);
         }
         self.quotas.opened(&execution);
@@ -107,19 +111,19 @@ impl Replica {
 
     /// A lent occurrence has the rules under which it was lent. Its host has the action, so no order reads the
     /// definition.
-    fn open_lent(&mut self, slot: u32, id: ExecutionId, occurrence: Occurrence) -> Option<Source> {
-        let source = self.open_in_task(slot, id, occurrence)?;
+    fn open_lent(&mut self, slot: u32, id: ExecutionId) -> Option<Source> {
+        let source = self.open_in_task(slot, id, true)?;
         let (_, loan) = self.loan_of(self.tasks.get(slot)?)?;
         Some(Source { version: loan.task_version, rules: loan.rules.clone(), ..source })
     }
 
-    /// Lists an execution among its task's open ones. A resumed workflow keeps the definition that it had.
-    fn open_in_task(&mut self, slot: u32, id: ExecutionId, occurrence: Occurrence) -> Option<Source> {
+    /// Adds an execution to its task. A resumed workflow keeps the definition that it had.
+    fn open_in_task(&mut self, slot: u32, id: ExecutionId, is_listed: bool) -> Option<Source> {
         let resumed = self.workflow_run(id).and_then(|run| {
             Some((run.version, Rules::of(&run.definition.open_definition().ok()?), run.definition.clone()))
         });
         let task = self.tasks.get_mut(slot)?;
-        if !matches!(occurrence, Occurrence::Timer { .. }) {
+        if is_listed {
             task.activity.change(|activity| {
                 if activity.open.is_empty() {
                     // Most tasks have one at a time.

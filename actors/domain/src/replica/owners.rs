@@ -26,18 +26,22 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Cancels a queued execution whose task has a disabled owner. Returns whether it did.
-    pub(super) fn cancel_if_owner_disabled(&mut self, id: ExecutionId) -> bool {
+    /// Cancels a queued execution whose task is deleted or has a disabled owner. Returns whether it did.
+    pub(super) fn cancel_if_disallowed(&mut self, id: ExecutionId) -> bool {
         // Called for every grant, and most clusters have no disabled user.
-        if !self.replica.security.has_disabled_users() {
+        if !self.replica.security.has_disabled_users() && !self.replica.backlogs.has_orphans() {
             return false;
         }
         let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
         let task = self.replica.tasks.get(open.slot).filter(|task| task.id == open.task);
-        if !task.is_some_and(|task| self.has_disabled_owner(task)) {
-            return false;
-        }
-        let Some(event) = execution_rules::stop(&open, CancelCause::OwnerDisabled { since: Since }) else {
+        let cause = match task {
+            Some(task) if self.has_disabled_owner(task) => CancelCause::OwnerDisabled { since: Since },
+            None if open.binding.as_ref().is_some_and(|binding| binding.is_backlog) => {
+                CancelCause::TaskDeleted
+            }
+            Some(_) | None => return false,
+        };
+        let Some(event) = execution_rules::stop(&open, cause) else {
             return false;
         };
         self.as_scheduler(|step| step.record(open.tenant, event));

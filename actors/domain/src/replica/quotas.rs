@@ -153,13 +153,17 @@ impl ApplyContext<'_> {
 
     /// Rejects a requested execution if the tenant is at its quota of open executions.
     pub(super) fn check_open_quota(&self, tenant: TenantId) -> Result<(), Rejection> {
+        self.check_open_quota_for(tenant, 1)
+    }
+
+    pub(super) fn check_open_quota_for(&self, tenant: TenantId, added: usize) -> Result<(), Rejection> {
         if self.replica.holds_too_many_values(tenant) {
             let what = "bytes of parameter values in open executions".into();
             return Err(Rejection::TooMany { what, limit: OPEN_VALUES_BYTES_MAX as u64 });
         }
         let most = self.replica.quota(tenant).open_executions;
         let used = self.replica.used(tenant);
-        within_quota("open executions", most, used.open_executions, 1)
+        within_quota("open executions", most, used.open_executions, added as u64)
     }
 
     /// Turns a task's occurrences into skips if its owner is disabled or its tenant is at its quota of open

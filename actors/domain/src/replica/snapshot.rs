@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::agents::Agents;
 use super::alerts::Alerts;
 use super::backfills::Backfill;
+use super::backlog::Backlogs;
 use super::bloom_index::BloomIndex;
 use super::budget::{Budget, METERED_SINCE};
 use super::bulk::Bulk;
@@ -259,6 +260,10 @@ impl Replica {
             tenants.iter().zip(0..).map(|(tenant, number)| (tenant.name.clone(), TenantId(number)));
         let workers: Workers = workers.into_iter().collect();
         let queue = Queue::restore(queue, &workers, executions.values().map(|open| &**open));
+        let mut backlogs = Backlogs::default();
+        for open in executions.values() {
+            backlogs.opened(open, tasks.get(open.slot).is_some_and(|task| task.id == open.task));
+        }
         Ok(Self {
             logged: header.logged,
             tenant_numbers: numbered.collect(),
@@ -279,6 +284,7 @@ impl Replica {
             legal_holds: header.legal_holds,
             hooks,
             timers,
+            backlogs,
             alerts,
             agents: header.agents,
             restores: header.restores,

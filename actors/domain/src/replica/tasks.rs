@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
+use super::backlog::BACKLOG_SINCE;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
 use crate::command::{Change, Due, NewTask, Replanned};
@@ -11,7 +12,10 @@ use crate::execution::binding::Binding;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, REPLANS_PER_COMMAND_MAX, TASKS_MAX};
+use crate::limits::{
+    CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, REPLANS_PER_COMMAND_MAX,
+    TASKS_MAX,
+};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::decide::OpenExecutions;
@@ -100,7 +104,7 @@ impl ApplyContext<'_> {
         let (slot, tenant) = (current.slot, self.tenant);
         self.as_scheduler(|step| step.write_off_loan((tenant, task)));
         let current = self.own_task(task)?;
-        let open = self.replica.open_executions_of(current).filter_map(|id| self.replica.executions.get(id));
+        let open = self.replica.open_before_backlog(current).filter_map(|id| self.replica.executions.get(id));
         let stops: Vec<Event> =
             open.filter_map(|open| execution_rules::stop(open, CancelCause::TaskDeleted)).collect();
         for event in stops {
@@ -169,6 +173,16 @@ impl ApplyContext<'_> {
         if !self.can_afford_start(current) {
             // The proposer repeats it in a later entry.
             return Err(Rejection::Overdue { due: self.at });
+        }
+        if self.replica.format >= BACKLOG_SINCE {
+            if current.takes_jobs() {
+                return self.record_jobs(task, [parameters].into_iter());
+            }
+            check_limit(
+                "open executions of one task",
+                current.activity.open.len() + 1,
+                OPEN_EXECUTIONS_PER_TASK_MAX,
+            )?;
         }
         let is_metered = current.is_metered();
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;

@@ -88,6 +88,7 @@ impl Replica {
         self.chains.link(tenant, task, None);
         self.deadlines.forget((tenant, task));
         self.timers.forget((tenant, task));
+        self.backlogs.task_deleted((tenant, task));
     }
 
     fn forget_execution(&mut self, id: ExecutionId) {
@@ -99,6 +100,7 @@ impl Replica {
         self.reopened.remove(&id);
         if let Some(open) = self.executions.remove(&id) {
             self.timers.closed(&open);
+            self.backlogs.closed(&open);
             self.quotas.closed(&open);
         }
     }

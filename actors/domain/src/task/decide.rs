@@ -379,8 +379,8 @@ fn start(
         binding: None,
     };
     let skipped = |reason| skipped(task, occurrence, scheduled_at, following.after_skip, reason);
-    let rivals: Vec<&Arc<Execution>> = overlapping(task, open).collect();
-    if rivals.is_empty() {
+    let rivals = || overlapping(task, open);
+    if rivals().next().is_none() {
         return vec![scheduled(false)];
     }
     if task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX {
@@ -391,14 +391,14 @@ fn start(
         Overlap::Skip => vec![skipped(SkipReason::Overlap)],
         Overlap::QueueAll => vec![scheduled(true)],
         Overlap::QueueOne => {
-            let one_waits = rivals.iter().any(|other| other.stage == Stage::Held);
+            let one_waits = rivals().any(|other| other.stage == Stage::Held);
             if one_waits { vec![skipped(SkipReason::OverlapQueueFull)] } else { vec![scheduled(true)] }
         }
         Overlap::CancelRunning => {
             let stop =
-                |other: &&Arc<Execution>| crate::execution::decide::stop(other, CancelCause::Superseded);
-            let mut events: Vec<Event> = rivals.iter().filter_map(stop).collect();
-            let running = rivals.iter().any(|other| other.status() == Status::Running);
+                |other: &Arc<Execution>| crate::execution::decide::stop(other, CancelCause::Superseded);
+            let mut events: Vec<Event> = rivals().filter_map(stop).collect();
+            let running = rivals().any(|other| other.status() == Status::Running);
             events.push(scheduled(running));
             events
         }

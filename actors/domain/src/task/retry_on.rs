@@ -60,7 +60,7 @@ impl RetryOn {
             FailureClass::TimedOut => self.timeout,
             FailureClass::Connection | FailureClass::Unconnected => self.connection,
             FailureClass::Other | FailureClass::Died | FailureClass::NotAllowed => self.other,
-            FailureClass::Inputs => false,
+            FailureClass::Inputs | FailureClass::Permanent(_) => false,
         }
     }
 

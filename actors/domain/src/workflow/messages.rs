@@ -23,6 +23,15 @@ pub enum WorkflowRequest {
     },
     /// Grants or rejects an approval. The proposer has checked the approver's role.
     Decide(ApprovalDecision),
+    /// Starts jobs of a task: all or none.
+    RunMany {
+        /// The task.
+        task: TaskId,
+        /// The values of each job, as in [`WorkflowRequest::Run`].
+        parameters: Vec<Option<Sealed>>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 /// A person's decision on an approval.

@@ -39,6 +39,12 @@ parameters!(ReadConsistency: parameter(
     String::schema(),
     "`linearizable`, or `local` to read this node's state",
 ));
+parameters!(WaitForEnd: parameter(
+    ParameterIn::Query,
+    "wait",
+    String::schema(),
+    "Responds when the execution has ended, or after this duration, up to `1m`",
+));
 parameters!(Paging:
     parameter(ParameterIn::Query, "limit", u32::schema(), "Page size, 1 to 1000 (default 100)"),
     parameter(ParameterIn::Query, "cursor", String::schema(), "The `next_cursor` of the previous page")

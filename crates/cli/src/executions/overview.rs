@@ -54,7 +54,15 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         failing_section(&failing, screen.zone),
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
-        upcoming(&next, screen.zone),
+        match counts.pending_timers {
+            0 => String::new(),
+            count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
+        },
+        if next.is_empty() && counts.pending_timers > 0 {
+            String::new()
+        } else {
+            upcoming(&next, screen.zone)
+        },
     ];
     let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     let page = parts.join("\n");

@@ -87,12 +87,19 @@ pub(crate) fn table(tasks: &[Task], names: &Names, zone: Zone) -> String {
         Narrow::Cut("NAME"),
     ]);
     for task in tasks {
+        let timers = task.pending_timers.map(|count| format!(" ({count} pending)"));
         table.row([
             task.id.clone(),
             shortened(&task.definition.name),
             task.definition.state.clone(),
-            shortened(&trigger(&task.definition.trigger, names)),
-            short_time(task.next_fire_at.as_ref().filter(|_| ping_period(task).is_none()), zone),
+            shortened(&trigger(&task.definition.trigger, names)) + &timers.unwrap_or_default(),
+            short_time(
+                task.next_fire_at
+                    .as_ref()
+                    .or(task.next_timer_at.as_ref())
+                    .filter(|_| ping_period(task).is_none()),
+                zone,
+            ),
             or_dash(&task.last_execution.as_ref().map(|last| &last.status)),
         ]);
     }

@@ -58,7 +58,10 @@ pub use self::names::check_name;
 pub use self::names::is_worker_name;
 pub use self::names::worker_name;
 pub use self::overlap_warning::SKIPPED_STEP_WARNING;
-pub use self::parameters::{RunRequest, is_required_parameter, parameter_values, run_values, typed_value};
+pub use self::parameters::{
+    BulkRunRequest, RunRequest, bulk_run_values, is_required_parameter, parameter_values, run_values,
+    typed_value,
+};
 pub use self::predecessors::TaskNames;
 pub use self::predecessors::predecessor_names;
 pub use self::predecessors::written_name;
@@ -73,7 +76,7 @@ use escapement_executor::ProcessRules;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 14] = [
+pub(crate) const READ_ONLY: [&str; 16] = [
     "id",
     "tenant",
     "owner",
@@ -87,6 +90,8 @@ pub(crate) const READ_ONLY: [&str; 14] = [
     "last_execution",
     "loan",
     "no_loan_reason",
+    "pending_timers",
+    "next_timer_at",
     "warnings",
 ];
 

@@ -112,6 +112,7 @@ fn read_one(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Paramete
         errors.add(&field.pointer, detail);
         return None;
     }
+    let default = default.map(|value: String| with_plain_integers(&schema, &value).unwrap_or(value));
     Some(Parameter { schema, default, from })
 }
 
@@ -209,6 +210,43 @@ pub struct RunRequest {
     pub parameters: Option<Value>,
 }
 
+/// The body of a bulk start.
+#[derive(Debug, ToSchema)]
+#[non_exhaustive]
+pub struct BulkRunRequest {
+    /// 1 to 1,000 starts.
+    pub runs: Vec<RunRequest>,
+}
+
+/// Validates the body of a bulk start. Returns what [`run_values`] does for each start.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn bulk_run_values(
+    parameters: &BTreeMap<String, Parameter>,
+    body: Node<'_>,
+) -> Result<Vec<Option<String>>, Vec<ValidationError>> {
+    escapement_formats::json::read::document(body, |body, errors| {
+        let mut fields = body.object(errors)?;
+        let list = fields.required("runs", errors);
+        fields.finish("a bulk start", errors);
+        let runs = list?.elements_up_to(escapement_domain::limits::STARTS_PER_COMMAND_MAX, "runs", errors)?;
+        if runs.is_empty() {
+            errors.add("/runs", "at least one start is required");
+        }
+        let mut all = Vec::new();
+        for run in runs {
+            match run_values(parameters, Some(run.node)) {
+                Ok(values) => all.push(values),
+                Err(faults) => {
+                    faults.into_iter().for_each(|it| errors.add(run.pointer.clone() + &it.pointer, it.detail))
+                }
+            }
+        }
+        Some(all)
+    })
+}
+
 /// Validates the body of a manual start. Returns the given values as a JSON object, unless there are none.
 ///
 /// # Errors
@@ -252,9 +290,51 @@ pub fn parameter_values(
     if !errors.is_empty() {
         return Err(errors.into_vec());
     }
-    let values: BTreeMap<_, _> =
-        given.into_iter().map(|(name, value)| (name, Json::Plain(value))).collect_tree();
+    let values: BTreeMap<_, _> = given
+        .into_iter()
+        .map(|(name, value)| {
+            let value =
+                parameters.get(&name).and_then(|it| with_plain_integers(&it.schema, &value)).unwrap_or(value);
+            (name, Json::Plain(value))
+        })
+        .collect_tree();
     Ok((!values.is_empty()).then(|| Json::Object(values).to_string()))
+}
+
+/// JSON Schema counts `1.0` and `1e3` as integers, but the programs that receive them do not. Returns `None` if a value has
+/// no such integer.
+fn with_plain_integers(schema: &str, value: &str) -> Option<String> {
+    fn rewrite(schema: &Value, value: &mut Json) -> bool {
+        match value {
+            Json::Plain(text) => {
+                let types = types_of(schema);
+                let is_integer = types.contains(&"integer") && !types.contains(&"number");
+                // Larger ones are not exact.
+                let whole =
+                    text.parse::<f64>().ok().filter(|it| it.fract() == 0.0 && it.abs() < 2_f64.powi(53));
+                let plain = whole.filter(|_| is_integer && text.contains(['.', 'e', 'E']));
+                plain.map(|whole| *text = format!("{}", whole + 0.0)).is_some()
+            }
+            Json::List(items) => {
+                let schema_at = |index: usize| schema["prefixItems"].get(index).unwrap_or(&schema["items"]);
+                items
+                    .iter_mut()
+                    .enumerate()
+                    .fold(false, |any, (index, item)| rewrite(schema_at(index), item) | any)
+            }
+            Json::Object(fields) => {
+                let schema_of =
+                    |name: &str| schema["properties"].get(name).unwrap_or(&schema["additionalProperties"]);
+                fields.iter_mut().fold(false, |any, (name, field)| rewrite(schema_of(name), field) | any)
+            }
+            Json::Text(_) => false,
+        }
+    }
+    if !schema.contains("integer") || !value.contains(['.', 'e', 'E']) {
+        return None;
+    }
+    let mut value = Json::parse(value)?;
+    rewrite(&serde_json::from_str(schema).ok()?, &mut value).then(|| value.to_string())
 }
 
 fn check_values(

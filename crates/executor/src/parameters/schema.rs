@@ -12,7 +12,7 @@ use escapement_formats::json::{ValidationError, escaped, shown, suggestion};
 use parking_lot::Mutex;
 use regex::RegexBuilder;
 use regex_syntax::hir::{Hir, HirKind, Look};
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 /// How deep schemas may be nested.
 const DEPTH_MAX: usize = 8;
@@ -145,7 +145,10 @@ impl ParameterSchema {
     /// The first problem, with a pointer into the value.
     pub fn check(&self, value: &str) -> Result<(), ValidationError> {
         let value = parse(value)?;
-        self.schemas.validate(&value, self.root).map_err(|cause| first_cause(&cause))
+        match self.schemas.validate(&value, self.root) {
+            Err(cause) if !is_rounding_error(&cause) => Err(first_cause(&cause)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -222,8 +225,33 @@ fn error(pointer: impl Into<String>, mut detail: String) -> ValidationError {
     ValidationError { pointer: pointer.into(), detail }
 }
 
+/// The validator divides binary fractions, for which 19.99 is no multiple of 0.01.
+fn is_rounding_error(cause: &boon::ValidationError<'_, '_>) -> bool {
+    match &cause.kind {
+        ErrorKind::MultipleOf { got, want } => is_decimal_multiple(got, want).unwrap_or(false),
+        ErrorKind::AnyOf | ErrorKind::OneOf(None) | ErrorKind::Contains => {
+            cause.causes.iter().any(is_rounding_error)
+        }
+        _ => !cause.causes.is_empty() && cause.causes.iter().all(is_rounding_error),
+    }
+}
+
+fn is_decimal_multiple(number: &Number, unit: &Number) -> Option<bool> {
+    // The digits and the power of ten of the shortest decimal that denotes the number.
+    let decimal = |number: &Number| {
+        let text = format!("{:e}", number.as_f64()?);
+        let (digits, exponent) = text.split_once('e')?;
+        let places = i32::try_from(digits.split_once('.').map_or(0, |(_, fraction)| fraction.len())).ok()?;
+        Some((digits.replace('.', "").parse::<i128>().ok()?, exponent.parse::<i32>().ok()? - places))
+    };
+    let ((digits, exponent), (unit_digits, unit_exponent)) = (decimal(number)?, decimal(unit)?);
+    let scale = 10_i128.checked_pow(u32::try_from(exponent - unit_exponent).ok()?)?;
+    Some(digits.checked_mul(scale)?.checked_rem(unit_digits)? == 0)
+}
+
 fn first_cause(cause: &boon::ValidationError<'_, '_>) -> ValidationError {
-    if let Some(first) = cause.causes.first().filter(|_| !matches!(cause.kind, ErrorKind::OneOf(Some(_)))) {
+    let first = cause.causes.iter().find(|cause| !is_rounding_error(cause));
+    if let Some(first) = first.filter(|_| !matches!(cause.kind, ErrorKind::OneOf(Some(_)))) {
         return first_cause(first);
     }
     let detail = match &cause.kind {

@@ -1,6 +1,8 @@
 //! The API as external workers see it.
 
 use actix_web::http::Method;
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::Request;
 use escapement_domain::timestamp::Span;
 use escapement_security::{Keys, Role};
 use escapement_service::testing::NOW;
@@ -224,4 +226,54 @@ async fn invalid_fields_are_reported_and_nothing_is_written() {
     let action = json!({ "type": "queue", "queue": "a/b" });
     let refused = api.post("/api/scheduled-tasks", &with(queued("bad"), json!({ "action": action }))).await;
     assert_eq!(refused.problem(422, "invalid"), ["/action/queue"]);
+}
+
+#[actix_web::test]
+async fn jobs_start_in_bulk_and_one_exchange_reports_each_on_its_own() {
+    let api = Api::start();
+    api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.expect("supported");
+    let price = json!({ "price": { "type": "number", "multipleOf": 0.01 }, "count": { "type": "integer" } });
+    let task = api.create(with(queued("bill"), json!({ "parameters": price }))).await;
+    let path = format!("/api/scheduled-tasks/{}/runs", text(&task, "id"));
+    let job = |price: f64| json!({ "parameters": { "price": price, "count": 2.0 } });
+    let refused =
+        api.post(&path, &json!({ "runs": [job(19.99), job(19.999)] })).await.problem(422, "invalid");
+    assert_eq!(refused, ["/runs/1/parameters/price"]);
+    let body = json!({ "runs": [job(19.99), job(4.35), job(1.0), job(2.0)] });
+    let start = || ApiRequest::of(Method::POST, &path).json(&body).header("Idempotency-Key", "k1");
+    let started = api.send_as_admin(start()).await.expect(202);
+    assert_eq!(api.send_as_admin(start()).await.expect(202), started);
+
+    let exchange = async |body: Value| api.post("/api/workers/suites/exchange", &body).await.expect(200);
+    let first = exchange(json!({ "worker": "w", "max": 3 })).await;
+    let held = items(&first);
+    assert_eq!(held[0]["parameters"].to_string(), r#"{"count":2,"price":19.99}"#);
+    let end = |index: usize, outcome: &str| {
+        let completion = json!({ "lease_token": held[index]["lease_token"], "outcome": outcome });
+        json!({ "id": held[index]["id"], "completion": completion })
+    };
+    let reports = [end(0, "succeeded"), end(0, "succeeded"), end(1, "done"), end(2, "not_started")];
+    let second = exchange(json!({ "worker": "w", "max": 9, "reports": reports })).await;
+    let results = second["reports"].as_array().expect("a list").iter();
+    let results: Vec<_> = results.map(|it| json!([it["completed"], it["error"]["status"]])).collect();
+    assert_eq!(json!(results), json!([[true, null], [false, 409], [false, 422], [true, null]]));
+    let leased: Vec<_> = held.iter().chain(items(&second)).map(|it| &it["id"]).collect();
+    assert_eq!(json!(leased), started["ids"]);
+}
+
+#[actix_web::test]
+async fn a_start_waits_for_its_result_or_until_its_time_is_up() {
+    let api = Api::start();
+    let task = api.create(queued("sum")).await;
+    let path = format!("/api/scheduled-tasks/{}/run", text(&task, "id"));
+    let start = async |wait: &str| api.post(&format!("{path}?wait={wait}"), &json!({})).await;
+    let work = async {
+        let held = lease(&api, json!({ "worker": "w", "wait": "20s" })).await.remove(0);
+        let done = json!({ "lease_token": held["lease_token"], "outcome": "succeeded", "result": 7 });
+        send_report(&api, &held, "complete", done).await.expect(200);
+    };
+    let (ended, ()) = futures::join!(start("30s"), work);
+    assert_eq!(ended.expect(202)["result"], 7);
+    assert_eq!(start("50ms").await.expect(202)["status"], "queued");
+    assert_eq!(start("2m").await.status / 100, 4);
 }

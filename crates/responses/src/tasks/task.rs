@@ -52,6 +52,12 @@ pub struct Task<Definition = TaskDefinition> {
     /// Present if the task has `offline` but nothing can be lent to its host: the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_loan_reason: Option<String>,
+    /// Present if the task has pending timers: their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_timers: Option<u64>,
+    /// Present if the task has pending timers: when the first is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_timer_at: Option<String>,
     /// In responses to a create or update: warnings about input that was accepted but is probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -146,6 +152,8 @@ impl From<TaskView> for Task {
             last_execution: task.last_execution.map(LastExecution::from),
             loan: task.loan.map(TaskLoan::from),
             no_loan_reason: task.no_loan_reason,
+            pending_timers: task.pending_timers.map(|(count, _)| count as u64),
+            next_timer_at: task.pending_timers.map(|(_, at)| at.to_string()),
             warnings: task.warnings,
         }
     }

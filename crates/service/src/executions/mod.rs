@@ -3,6 +3,7 @@
 pub mod artifact_exchange;
 pub mod artifacts;
 pub mod dead_letters;
+pub mod ending;
 pub mod follow;
 mod ping_output;
 pub(crate) mod recent;

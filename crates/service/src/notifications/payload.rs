@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
 use escapement_domain::timestamp::Timestamp;
@@ -82,14 +83,27 @@ pub(super) fn webhook(url: String, secret: Option<&str>, message: &Message, now:
     call(url, headers, body)
 }
 
+/// Decodes as the Standard Webhooks libraries do.
+const LENIENT_BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+        .with_decode_allow_trailing_bits(true),
+);
+
 /// The secret is Base64 after `whsec_`, as in the Standard Webhooks libraries. Any other secret is used as
-/// raw bytes.
+/// raw bytes. Base64 without padding is both to different verifiers, so it gets both signatures.
 fn signature(secret: &str, text: &str) -> String {
     let coded = secret.strip_prefix("whsec_").unwrap_or(secret);
-    let key = BASE64.decode(coded).unwrap_or_else(|_| secret.as_bytes().to_vec());
-    let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(&key) else { return String::new() };
-    mac.update(text.as_bytes());
-    format!("v1,{}", BASE64.encode(mac.finalize().into_bytes()))
+    let keys = match BASE64.decode(coded) {
+        Ok(key) => vec![key],
+        Err(_) => [secret.as_bytes().to_vec()].into_iter().chain(LENIENT_BASE64.decode(coded)).collect(),
+    };
+    let sign = |key: &Vec<u8>| {
+        let mac = Hmac::<Sha256>::new_from_slice(key).ok()?.chain_update(text.as_bytes());
+        Some(format!("v1,{}", BASE64.encode(mac.finalize().into_bytes())))
+    };
+    Vec::from_iter(keys.iter().filter_map(sign)).join(" ")
 }
 
 pub(super) fn slack(url: String, message: &Message) -> Action {

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::run_values;
+use escapement_documents::tasks::{bulk_run_values, run_values};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::replica::backlog::job_occurrence;
 use escapement_domain::response::Accepted;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::WorkflowRequest;
-use escapement_formats::json::Node;
+use escapement_formats::json::{Node, ValidationError};
 
 use super::TaskService;
 use crate::caller::{Caller, Consistency};
@@ -51,6 +53,49 @@ impl<'a> TaskService<'a> {
             return Err(ServiceError::internal("unexpected response to a run command"));
         };
         self.recorded_execution(caller, committed.index, execution).await
+    }
+
+    /// Starts all jobs of a request or none, and returns their executions in order. `body` is such as
+    /// `{"runs": [{"parameters": {"to": "ann"}}]}`.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if a value is invalid, or if the task does not take jobs.
+    #[boxed('a)]
+    pub async fn run_task_many(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        body: Node<'_>,
+    ) -> Result<Vec<ExecutionId>, ServiceError> {
+        self.barrier().await?;
+        let task = self.require_task(caller, id).await?;
+        caller.may_start_task(&task)?;
+        if !task.takes_jobs() || task.is_metered() {
+            let detail =
+                "a bulk start needs a task with `overlap: allow`, without steps, and with a small definition";
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
+            });
+        }
+        let declared = task.definition.open_definition()?.parameters;
+        let values = self.validate(caller, body, true, move |body| bulk_run_values(&declared, body)).await;
+        // As in a single start, the history must name the requester of a runner's executions.
+        let empty = caller.may_operate_task(&task).is_err().then(|| "{}".to_owned());
+        let sealed = |values: Option<String>| Some(Sealed::in_clear(values.or(empty.clone())?.into_bytes()));
+        let parameters: Vec<_> =
+            values.map_err(|faults| ServiceError::Invalid { faults })?.into_iter().map(sealed).collect();
+        let count = parameters.len();
+        let request =
+            Request::Workflow(WorkflowRequest::RunMany { task: id, parameters, since: Since }, Since);
+        let committed = self.execute(caller, Intent::OfTask(id, request)).await?;
+        let unexpected = || ServiceError::internal("unexpected response to a run command");
+        let Accepted::Execution { execution, .. } = committed.accepted else { return Err(unexpected()) };
+        // The response may be that of an earlier command with the same idempotency key.
+        let first = self.recorded_execution(caller, committed.index, execution).await?;
+        let Occurrence::Manual(command) = first.occurrence else { return Err(unexpected()) };
+        Ok((0..count)
+            .map(|it| ExecutionId::of(id, job_occurrence(command, it), first.scheduled_at))
+            .collect())
     }
 
     async fn check_run(

@@ -49,6 +49,8 @@ pub struct TaskView {
     pub loan: Option<LoanView>,
     /// Why nothing can be lent, if it has `offline`.
     pub no_loan_reason: Option<String>,
+    /// The number of its pending timers and the time of the first, if it has any.
+    pub pending_timers: Option<(usize, Timestamp)>,
     /// Its definition.
     pub definition: Definition,
     /// Warnings about a definition that was just written.
@@ -56,6 +58,26 @@ pub struct TaskView {
 }
 
 impl TaskService<'_> {
+    fn pending_timers(self, task: &Task) -> Option<(usize, Timestamp)> {
+        self.deps.machine.read(|replica| {
+            let pending = replica.pending_timers(task.tenant, task.id)?;
+            Some((pending.count(), pending.first()?.id().at))
+        })
+    }
+
+    /// The number of pending timers of the tasks that a caller may read.
+    #[must_use]
+    pub fn count_pending_timers(self, caller: &Caller) -> u64 {
+        let counts: Vec<(TaskId, usize)> = self.deps.machine.read(|replica| {
+            let all = replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.timers_of(it));
+            all.map(|(task, pending)| (task, pending.count())).collect()
+        });
+        let readable = counts
+            .into_iter()
+            .filter(|(task, _)| self.access_service().require_readable(caller, *task).is_ok());
+        readable.map(|(_, count)| count as u64).sum()
+    }
+
     /// Builds a caller's view of a task, masking credentials unless the caller may change it. `calendars` are
     /// the task's calendars.
     ///
@@ -92,6 +114,7 @@ impl TaskService<'_> {
             last_execution: task.activity.last_execution,
             loan: self.loan(task),
             no_loan_reason: self.no_loan_reason(task),
+            pending_timers: task.rules.has_timers.then(|| self.pending_timers(task)).flatten(),
             definition,
             warnings: Vec::new(),
         })

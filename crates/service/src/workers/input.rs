@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_documents::tasks::worker_name;
+use escapement_domain::codec::Since;
 use escapement_domain::command::AttemptOutcome;
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::limits::{
@@ -23,9 +24,9 @@ use super::leasing;
 use crate::limits::gate_input;
 
 /// Default lease duration.
-const LEASE_DEFAULT: Span = Span::minutes(1);
+pub(super) const LEASE_DEFAULT: Span = Span::minutes(1);
 /// The longest that a worker may wait for work in one call.
-const WAIT_MAX: Span = Span::minutes(1);
+pub(super) const WAIT_MAX: Span = Span::minutes(1);
 /// The field that proves who holds an attempt.
 const LEASE_TOKEN: &str = "lease_token";
 /// A token that no attempt has. It is rejected like a stale one.
@@ -88,7 +89,8 @@ request_body! {
     pub struct CompletionReport("a completion", result_bytes_max: usize) {
         /// The lease token.
         lease_token: u64 as String = required(token),
-        /// How it ended.
+        /// How it ended. A worker returns an attempt with `interrupted`, after which the task's `delivery` applies, or with
+        /// `not_started`, after which it is queued again with a delay.
         outcome: CompletionOutcome = required(Field::word),
         /// The result: any JSON, up to 16 KiB, or 160 KiB if a later step's matrix comes from it.
         #[schema(value_type = Option<serde_json::Value>)]
@@ -104,7 +106,7 @@ request_body! {
         #[schema(value_type = Option<Vec<serde_json::Value>>)]
         failed_items: Option<Box<RawValue>> = optional(failed_only("failed_items", outcome, list)),
     }
-    check |object, errors| check_result(object, failure.as_ref(), errors)
+    check |object, errors| check_result(object, outcome, failure.as_ref(), errors)
 }
 
 request_body! {
@@ -131,6 +133,7 @@ string_enum! {
         Timeout = "timeout",
         Connection = "connection",
         Other = "other",
+        Permanent = "permanent",
     }
 }
 
@@ -140,6 +143,8 @@ string_enum! {
     pub(crate) enum CompletionOutcome {
         Succeeded = "succeeded",
         Failed = "failed",
+        Interrupted = "interrupted",
+        NotStarted = "not_started",
     }
 }
 
@@ -150,7 +155,7 @@ impl ReportedClass {
             Self::HttpStatus => Some(100..=599),
             Self::ExitCode => Some(1..=255),
             Self::Signal => Some(1..=64),
-            Self::Timeout | Self::Connection | Self::Other => None,
+            Self::Timeout | Self::Connection | Self::Other | Self::Permanent => None,
         }
     }
 }
@@ -164,6 +169,7 @@ impl ReportedFailure {
             ReportedClass::Timeout => FailureClass::TimedOut,
             ReportedClass::Connection => FailureClass::Connection,
             ReportedClass::Other => FailureClass::Other,
+            ReportedClass::Permanent => FailureClass::Permanent(Since),
         })
     }
 }
@@ -233,6 +239,8 @@ pub fn completion_within(
     let result = body.result.map(in_clear);
     let outcome = match body.outcome {
         CompletionOutcome::Succeeded => AttemptOutcome::Succeeded(result),
+        CompletionOutcome::Interrupted => AttemptOutcome::HandedBack,
+        CompletionOutcome::NotStarted => AttemptOutcome::NotStarted,
         CompletionOutcome::Failed => AttemptOutcome::Failed(Failure {
             error: body.error.map_or_else(|| "the worker reported a failure".into(), Arc::from),
             result,
@@ -247,14 +255,24 @@ pub fn completion_within(
 /// Reads the fields that are only allowed with the outcome `failed`.
 fn failed_only<T>(name: &str, outcome: Option<CompletionOutcome>, reader: impl Reader<T>) -> impl Reader<T> {
     move |field: &Field<'_>, errors: &mut ValidationErrors| {
-        if outcome == Some(CompletionOutcome::Succeeded) {
+        if outcome.is_some_and(|outcome| outcome != CompletionOutcome::Failed) {
             errors.add(&field.pointer, format!("`{name}` is only allowed with the outcome `failed`"));
         }
         reader(field, errors)
     }
 }
 
-fn check_result(object: &Field<'_>, failure: Option<&ReportedFailure>, errors: &mut ValidationErrors) {
+fn check_result(
+    object: &Field<'_>,
+    outcome: Option<CompletionOutcome>,
+    failure: Option<&ReportedFailure>,
+    errors: &mut ValidationErrors,
+) {
+    if matches!(outcome, Some(CompletionOutcome::Interrupted | CompletionOutcome::NotStarted))
+        && object.has("result")
+    {
+        errors.add(object.pointer_to("result"), "an attempt that is returned has no result");
+    }
     if failure.is_some_and(|failure| failure.class == ReportedClass::Timeout) && object.has("result") {
         errors.add(
             object.pointer_to("result"),

@@ -1,6 +1,7 @@
 //! Workers, and the leases and callbacks of external ones.
 
 pub mod callbacks;
+pub mod exchange;
 pub(crate) mod id_tokens;
 pub mod input;
 pub mod leasing;

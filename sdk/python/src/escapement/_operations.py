@@ -346,9 +346,9 @@ class Operations:
         return Call("GET", "/api/executions/status")
 
     @Operation
-    def get_execution(self, id: str, *, consistency: str | None = None) -> Call[m.Execution]:
+    def get_execution(self, id: str, *, wait: str | None = None, consistency: str | None = None) -> Call[m.Execution]:
         """Returns an execution."""
-        return Call("GET", "/api/executions/{id}", {"id": id}, query={"consistency": consistency})
+        return Call("GET", "/api/executions/{id}", {"id": id}, query={"wait": wait, "consistency": consistency})
 
     @Operation
     def change_execution(self, id: str, body: m.ExecutionChange, *,
@@ -436,10 +436,10 @@ class Operations:
             body=body)
 
     @Operation
-    def retry_execution(self, id: str, *, force: bool | None = None,
+    def retry_execution(self, id: str, *, force: bool | None = None, wait: str | None = None,
         idempotency_key: str | None = None) -> Call[m.Execution]:
         """Retries an execution that has ended."""
-        return Call("POST", "/api/executions/{id}/retry", {"id": id}, query={"force": force},
+        return Call("POST", "/api/executions/{id}/retry", {"id": id}, query={"force": force, "wait": wait},
             headers={"Idempotency-Key": idempotency_key})
 
     @Operation
@@ -926,10 +926,17 @@ class Operations:
         return Call("POST", "/api/scheduled-tasks/{id}/resume", {"id": id})
 
     @Operation
-    def run_task(self, id: str, body: m.RunRequest | None = None, *,
+    def run_task(self, id: str, body: m.RunRequest | None = None, *, wait: str | None = None,
         idempotency_key: str | None = None) -> Call[m.Execution]:
         """Runs a task manually. Its overlap policy applies."""
-        return Call("POST", "/api/scheduled-tasks/{id}/run", {"id": id}, headers={"Idempotency-Key": idempotency_key},
+        return Call("POST", "/api/scheduled-tasks/{id}/run", {"id": id}, query={"wait": wait},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
+    def run_task_many(self, id: str, body: m.BulkRunRequest, *,
+        idempotency_key: str | None = None) -> Call[m.StartedExecutions]:
+        """Starts up to 1,000 jobs of a task with `overlap: allow`: all or none."""
+        return Call("POST", "/api/scheduled-tasks/{id}/runs", {"id": id}, headers={"Idempotency-Key": idempotency_key},
             body=body)
 
     @Operation
@@ -1061,6 +1068,13 @@ class Operations:
     def list_workers(self, *, consistency: str | None = None) -> Call[m.ListWorker]:
         """Lists workers and their attempts: every node, and the external workers that hold or wait for work."""
         return Call("GET", "/api/workers", query={"consistency": consistency})
+
+    @Operation
+    def exchange_work(self, queue: str, body: m.ExchangeRequest, *,
+        idempotency_key: str | None = None) -> Call[m.ExchangeResponse]:
+        """Reports on many attempts and leases the next executions, in one request."""
+        return Call("POST", "/api/workers/{queue}/exchange", {"queue": queue},
+            headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def lease_executions(self, queue: str, body: m.LeaseRequest, *,

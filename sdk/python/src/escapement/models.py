@@ -39,6 +39,8 @@ Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bo
 Attempt = TypedDict("Attempt", {"cpu_seconds": float | None, "error": str | None, "failure": "Failure | None",
     "finished_at": str | None, "host": NotRequired[str | None], "is_unreachable": NotRequired[bool], "number": int,
     "outcome": str | None, "peak_memory_bytes": int | None, "started_at": str, "worker": str})
+AttemptReport = TypedDict("AttemptReport", {"completion": NotRequired["CompletionReport | None"],
+    "heartbeat": NotRequired["Heartbeat | None"], "id": str, "output": NotRequired["OutputReport | None"]})
 AuditedFire = TypedDict("AuditedFire", {"at": str, "execution_id": str | None, "explanation": str | None,
     "handled_at": NotRequired[str | None], "hosts": NotRequired["list[AuditedHosts]"], "lateness_ms": int | None,
     "lent_to": NotRequired[str | None], "log_index": int | None, "moved_from": str | None, "reason": str | None,
@@ -62,6 +64,7 @@ BulkItemResult = TypedDict("BulkItemResult", {"code": NotRequired[str | None], "
     "errors": NotRequired["list[FieldError]"], "id": NotRequired[str | None], "index": int, "status": int,
     "version": NotRequired[int | None]})
 BulkResult = TypedDict("BulkResult", {"created": int, "failed": int, "items": "list[BulkItemResult]"})
+BulkRunRequest = TypedDict("BulkRunRequest", {"runs": "list[RunRequest]"})
 BulkTimer = TypedDict("BulkTimer", {"at": NotRequired[str | None], "in": NotRequired[str | None], "key": str,
     "max_delay": NotRequired[str | None], "parameters": NotRequired[Any]})
 Calendar = TypedDict("Calendar", {"days": NotRequired[list[str]], "description": NotRequired[str],
@@ -91,7 +94,7 @@ ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[st
     "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
-    "queue_depth": int, "running": int, "workers": int})
+    "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
 CronTrigger = TypedDict("CronTrigger", {"dst": NotRequired["Dst"], "expression": str, "syntax": NotRequired["Syntax"],
     "timezone": NotRequired[str], "type": Literal['cron']})
 DeadLettersRetried = TypedDict("DeadLettersRetried", {"next_cursor": str | None, "refused": "list[NotRetried]",
@@ -109,6 +112,9 @@ Event = TypedDict("Event", {"actor": str, "at": str, "clock_ahead_ms": NotRequir
     "data": Any, "hash": str, "log_index": int, "previous_hash": str, "seq": int, "tenant": str, "type": str})
 EventChannel = TypedDict("EventChannel", {"event": str, "type": Literal['event']})
 EventTrigger = TypedDict("EventTrigger", {"filter": NotRequired[dict[str, Any]], "name": str, "type": Literal['event']})
+ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
+    "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None], "worker": str})
+ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[Leased]", "reports": "list[ReportResult]"})
 Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]", "clock_ahead_ms": int | None,
     "correlation_id": str, "error": str | None, "finished_at": str | None, "fired_at": str | None,
     "host": NotRequired[str | None], "id": str, "is_workflow": bool, "lateness_ms": int | None, "log_index": int,
@@ -319,6 +325,9 @@ RaisedAlert = TypedDict("RaisedAlert", {"at": str, "execution_id": str | None, "
 ReloadedConfiguration = TypedDict("ReloadedConfiguration", {"file": str, "needs_restart": list[str], "node": int,
     "taken_over": list[str], "warnings": list[str]})
 Replay = TypedDict("Replay", {"after": int})
+ReportError = TypedDict("ReportError", {"code": str, "detail": str, "status": int})
+ReportResult = TypedDict("ReportResult", {"completed": bool, "error": "ReportError | None",
+    "heartbeat": "LeaseExtension | None", "id": str, "output": "StoredOutput | None"})
 ReportedFailure = TypedDict("ReportedFailure", {"class": "ReportedClass", "code": NotRequired[int | None]})
 ReportedLine = TypedDict("ReportedLine", {"at": NotRequired[str | None], "stream": "ReportedStream", "text": str})
 ResumedTenant = TypedDict("ResumedTenant", {"name": str, "was_paused": bool})
@@ -344,6 +353,7 @@ ServerSentEvent = TypedDict("ServerSentEvent", {"data": str, "event": NotRequire
 Shard = TypedDict("Shard", {"name": str, "problem": str | None})
 SlackChannel = TypedDict("SlackChannel", {"type": Literal['slack'], "url": str})
 Spread = TypedDict("Spread", {"max": int, "p50": int, "p90": int, "p99": int})
+StartedExecutions = TypedDict("StartedExecutions", {"ids": list[str]})
 Statistics = TypedDict("Statistics", {"from": str, "step": str | None, "steps": "list[TimeStep]",
     "tasks": "list[TaskFigures]", "tasks_left_out": int | None, "to": str, "total": "Figures"})
 Step = TypedDict("Step", {"after": list[str], "error": str | None, "execution_id": str | None,
@@ -362,14 +372,14 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
     "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None],
     "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
-    "name": str, "next_fire_at": str | None, "no_loan_reason": NotRequired[str | None],
-    "notify": NotRequired[list[str]], "offline": NotRequired[str | None], "overlap": NotRequired["Overlap"],
-    "owner": str, "parameters": NotRequired["TaskParameters"], "pause_after_failures": NotRequired[int | None],
-    "pause_reason": str | None, "paused_until": str | None, "per_key": NotRequired["PerKey | None"],
-    "priority": NotRequired[int], "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]],
-    "retry": NotRequired["Retry"], "start_at": NotRequired[str | None], "state": NotRequired["State"], "tenant": str,
-    "timeout": NotRequired[str], "trigger": "Trigger", "updated_at": str, "version": int,
-    "warnings": NotRequired[list[str]]})
+    "name": str, "next_fire_at": str | None, "next_timer_at": NotRequired[str | None],
+    "no_loan_reason": NotRequired[str | None], "notify": NotRequired[list[str]], "offline": NotRequired[str | None],
+    "overlap": NotRequired["Overlap"], "owner": str, "parameters": NotRequired["TaskParameters"],
+    "pause_after_failures": NotRequired[int | None], "pause_reason": str | None, "paused_until": str | None,
+    "pending_timers": NotRequired[int | None], "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int],
+    "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"],
+    "start_at": NotRequired[str | None], "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str],
+    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
@@ -458,14 +468,15 @@ StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']
+ReportedClass: TypeAlias = Literal['http_status', 'exit_code', 'signal', 'timeout', 'connection', 'other', 'permanent']
+CompletionOutcome: TypeAlias = Literal['succeeded', 'failed', 'interrupted', 'not_started']
+ReportedStream: TypeAlias = Literal['stdout', 'stderr']
 BreakerState: TypeAlias = Literal['closed', 'open', 'half_open']
 WantedBreakerState: TypeAlias = Literal['closed', 'open']
 CalendarMode: TypeAlias = Literal['exclude', 'only']
 Change: TypeAlias = Literal['create', 'replace', 'none']
 Channel: TypeAlias = (WebhookChannel | EmailChannel | SlackChannel | TeamsChannel | PagerdutyChannel | ProgramChannel |
     QueueChannel | EventChannel)
-CompletionOutcome: TypeAlias = Literal['succeeded', 'failed']
-ReportedClass: TypeAlias = Literal['http_status', 'exit_code', 'signal', 'timeout', 'connection', 'other']
 Fold: TypeAlias = Literal['cron', 'first', 'second', 'both']
 Gap: TypeAlias = Literal['cron', 'skip', 'shift']
 Syntax: TypeAlias = Literal['crontab', 'quartz']
@@ -483,7 +494,6 @@ TaskParameters: TypeAlias = (dict[str, dict[str, Any]])
 State: TypeAlias = Literal['active', 'paused', 'finished']
 Trigger: TypeAlias = (CronTrigger | IntervalTrigger | OnceTrigger | EventTrigger | AfterTrigger | ManualTrigger |
     RruleTrigger | TimerTrigger)
-ReportedStream: TypeAlias = Literal['stdout', 'stderr']
 RunStanding: TypeAlias = Literal['running', 'succeeded', 'failed', 'cancelled', 'skipped']
 TenantPhase: TypeAlias = Literal['unmoved', 'copying', 'handed_over', 'draining', 'completed', 'aborted', 'importing',
     'deleted', 'unknown']

@@ -2580,6 +2580,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/runs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Starts up to 1,000 jobs of a task with `overlap: allow`: all or none.
+         * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
+         */
+        post: operations["run_task_many"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/tests/flaky": {
         parameters: {
             query?: never;
@@ -2929,6 +2949,28 @@ export interface paths {
         get: operations["list_workers"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/workers/{queue}/exchange": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Reports on many attempts and leases the next executions, in one request.
+         * @description Each report has its own result. The idempotency key applies to the lease; a repeated completion gets the error 409.
+         *
+         *     Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["exchange_work"];
         delete?: never;
         options?: never;
         head?: never;
@@ -3500,6 +3542,14 @@ export interface components {
             /** @description The worker that ran the attempt. */
             worker: string;
         };
+        /** @description The requests about one attempt, in the order in which they take effect. At least one is required. */
+        AttemptReport: {
+            completion?: components["schemas"]["CompletionReport"] | null;
+            heartbeat?: components["schemas"]["Heartbeat"] | null;
+            /** @description The execution. */
+            id: string;
+            output?: components["schemas"]["OutputReport"] | null;
+        };
         /** @description An occurrence that should have fired, and its outcome. */
         AuditedFire: {
             /** @description The scheduled time, or the time to which the occurrence was manually moved. */
@@ -3733,6 +3783,11 @@ export interface components {
             failed: number;
             /** @description One result per task, in request order. */
             items: components["schemas"]["BulkItemResult"][];
+        };
+        /** @description The body of a bulk start. */
+        BulkRunRequest: {
+            /** @description 1 to 1,000 starts. */
+            runs: components["schemas"]["RunRequest"][];
         };
         /** @description A timer in a bulk request. */
         BulkTimer: {
@@ -3973,7 +4028,7 @@ export interface components {
          * @description An attempt's outcome, as reported by its worker.
          * @enum {string}
          */
-        CompletionOutcome: "succeeded" | "failed";
+        CompletionOutcome: "succeeded" | "failed" | "interrupted" | "not_started";
         /** @description The completion of an attempt. */
         CompletionReport: {
             /** @description Why it failed. */
@@ -3983,7 +4038,10 @@ export interface components {
             failure?: components["schemas"]["ReportedFailure"] | null;
             /** @description The lease token. */
             lease_token: string;
-            /** @description How it ended. */
+            /**
+             * @description How it ended. A worker returns an attempt with `interrupted`, after which the task's `delivery` applies, or with
+             *     `not_started`, after which it is queued again with a delay.
+             */
             outcome: components["schemas"]["CompletionOutcome"];
             /** @description The result: any JSON, up to 16 KiB, or 160 KiB if a later step's matrix comes from it. */
             result?: unknown;
@@ -4046,6 +4104,11 @@ export interface components {
              * @description The 99th percentile of that lateness.
              */
             lateness_p99_ms: number | null;
+            /**
+             * Format: int64
+             * @description The number of pending timers; absent if there are none.
+             */
+            pending_timers?: number;
             /**
              * Format: int64
              * @description Executions that wait for a worker.
@@ -4283,6 +4346,32 @@ export interface components {
              */
             type: "event";
         };
+        /** @description Reports on attempts, and a request for the next ones. */
+        ExchangeRequest: {
+            /** @description How long the lease lasts after each heartbeat, 1s to 1h. Default: `1m`. */
+            lease?: string | null;
+            /**
+             * Format: int32
+             * @description Maximum number of executions to lease, 0 to 100. Default: 0.
+             */
+            max?: number | null;
+            /** @description Up to 1,000 reports. */
+            reports?: components["schemas"]["AttemptReport"][] | null;
+            /** @description How long to wait if the queue is empty, up to `1m`; only without `reports`. Default: no waiting. */
+            wait?: string | null;
+            /**
+             * @description The worker's name, shown in attempts.
+             * @example runner-7
+             */
+            worker: string;
+        };
+        /** @description The response to a worker's reports and its request for executions. */
+        ExchangeResponse: {
+            /** @description The leased executions. */
+            items: components["schemas"]["Leased"][];
+            /** @description The result of each report, in the order of the request. */
+            reports: components["schemas"]["ReportResult"][];
+        };
         /** @description An execution: one occurrence of a task with all of its attempts. */
         Execution: {
             /**
@@ -4433,7 +4522,7 @@ export interface components {
         /** @description The class of an attempt's failure, as matched by a task's `retry.retry_on`. */
         Failure: {
             /**
-             * @description `http_status`, `exit_code`, `signal`, `timeout`, `connection`, `other`, or `inputs`, which is never
+             * @description `http_status`, `exit_code`, `signal`, `timeout`, `connection`, `other`, or `inputs` and `permanent`, which are never
              *     retried.
              */
             class: string;
@@ -7080,11 +7169,33 @@ export interface components {
              */
             after: number;
         };
+        /** @description The error that a separate request would have had. */
+        ReportError: {
+            /** @description The machine-readable error code. */
+            code: string;
+            /** @description What is wrong, and what to do. */
+            detail: string;
+            /**
+             * Format: int32
+             * @description The HTTP status.
+             */
+            status: number;
+        };
+        /** @description The result of the report on one attempt. */
+        ReportResult: {
+            /** @description Whether its completion was recorded. If not, and there is no error, send the output again from `stored`. */
+            completed: boolean;
+            error: components["schemas"]["ReportError"] | null;
+            heartbeat: components["schemas"]["LeaseExtension"] | null;
+            /** @description The execution. */
+            id: string;
+            output: components["schemas"]["StoredOutput"] | null;
+        };
         /**
          * @description The failure classes that can be reported.
          * @enum {string}
          */
-        ReportedClass: "http_status" | "exit_code" | "signal" | "timeout" | "connection" | "other";
+        ReportedClass: "http_status" | "exit_code" | "signal" | "timeout" | "connection" | "other" | "permanent";
         /** @description The failure class, as reported by the worker or target. */
         ReportedFailure: {
             /** @description The class. */
@@ -7344,6 +7455,11 @@ export interface components {
             /** Format: int64 */
             p99: number;
         };
+        /** @description The executions of a bulk start. */
+        StartedExecutions: {
+            /** @description Their ids, in the order of the request. */
+            ids: string[];
+        };
         /**
          * @description Whether a task fires.
          * @enum {string}
@@ -7525,6 +7641,8 @@ export interface components {
             name: string;
             /** @description The next scheduled time. */
             next_fire_at: string | null;
+            /** @description Present if the task has pending timers: when the first is due. */
+            next_timer_at?: string | null;
             /** @description Present if the task has `offline` but nothing can be lent to its host: the reason. */
             no_loan_reason?: string | null;
             /**
@@ -7557,6 +7675,11 @@ export interface components {
             pause_reason: string | null;
             /** @description When the task resumes automatically, if set. */
             paused_until: string | null;
+            /**
+             * Format: int64
+             * @description Present if the task has pending timers: their number.
+             */
+            pending_timers?: number | null;
             per_key?: components["schemas"]["PerKey"] | null;
             /**
              * Format: int32
@@ -10551,6 +10674,8 @@ export interface operations {
     get_execution: {
         parameters: {
             query?: {
+                /** @description Responds when the execution has ended, or after this duration, up to `1m` */
+                wait?: string;
                 /** @description `linearizable`, or `local` to read this node's state */
                 consistency?: string;
             };
@@ -11162,6 +11287,8 @@ export interface operations {
             query?: {
                 /** @description Runs a step that was skipped by its condition. The audit log records who forced it */
                 force?: boolean;
+                /** @description Responds when the execution has ended, or after this duration, up to `1m` */
+                wait?: string;
             };
             header?: {
                 /** @description Deduplicates retries of the request for one hour */
@@ -14545,7 +14672,10 @@ export interface operations {
     };
     run_task: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Responds when the execution has ended, or after this duration, up to `1m` */
+                wait?: string;
+            };
             header?: {
                 /** @description Deduplicates retries of the request for one hour */
                 "Idempotency-Key"?: string | null;
@@ -14582,7 +14712,56 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description A value is missing, unknown or invalid */
+            /** @description A value is missing, unknown or invalid, or the task has too many open executions */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    run_task_many: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["BulkRunRequest"];
+            };
+        };
+        responses: {
+            /** @description The executions */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StartedExecutions"];
+                };
+            };
+            /** @description Task not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A value is invalid, the task does not allow overlap, or it has too many open executions */
             422: {
                 headers: {
                     [name: string]: unknown;
@@ -15600,6 +15779,46 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["List_Worker"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    exchange_work: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The queue's name, as in the tasks' action; encode `%` as `%25` */
+                queue: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ExchangeRequest"];
+            };
+        };
+        responses: {
+            /** @description The results of the reports, and the leased executions */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ExchangeResponse"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
                 };
             };
             default: components["responses"]["Problem"];

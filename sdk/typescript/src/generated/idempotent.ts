@@ -59,11 +59,13 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "DELETE /api/scheduled-tasks/{id}/backfills/{backfill}",
   "POST /api/scheduled-tasks/{id}/occurrences",
   "POST /api/scheduled-tasks/{id}/run",
+  "POST /api/scheduled-tasks/{id}/runs",
   "POST /api/scheduled-tasks/{id}/timers/bulk",
   "DELETE /api/scheduled-tasks/{id}/timers/{key}",
   "PUT /api/scheduled-tasks/{id}/timers/{key}",
   "DELETE /api/secrets/{name}",
   "PUT /api/secrets/{name}",
   "DELETE /api/tenants/{name}",
+  "POST /api/workers/{queue}/exchange",
   "POST /api/workers/{queue}/lease"
 ]);

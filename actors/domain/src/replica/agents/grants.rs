@@ -15,6 +15,7 @@ use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::chains::ended_without_worker;
 use crate::replica::placement::HostLane;
+use crate::task::definition::Overlap;
 use crate::timestamp::Timestamp;
 
 /// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
@@ -51,7 +52,9 @@ impl Replica {
     /// wait, because its host starts no attempt beside an earlier one.
     fn end_of_original(&self, open: &Execution) -> Option<Timestamp> {
         let restored_at = self.restored_at(open.tenant)?;
-        let may_run = open.scheduled_at <= restored_at && !open.rules.is_bound();
+        // An execution from after the backup is unknown here, and must not overlap with a later one either.
+        let conflicts = open.scheduled_at <= restored_at || open.rules.overlap != Overlap::Allow;
+        let may_run = conflicts && !open.rules.is_bound();
         may_run.then(|| restored_at.plus(open.rules.silence_timeout()))
     }
 
@@ -97,7 +100,7 @@ impl ApplyContext<'_> {
                 continue;
             };
             left -= 1;
-            if self.cancel_if_owner_disabled(open.id) {
+            if self.cancel_if_disallowed(open.id) {
                 continue;
             }
             if self.stop_past_failure_limit(open.id) {

@@ -53,7 +53,7 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    pub(super) fn record_agent(&mut self, tenant: TenantId, event: AgentEvent) {
+    pub(in crate::replica) fn record_agent(&mut self, tenant: TenantId, event: AgentEvent) {
         self.record(tenant, Event::Agent(event, Since));
     }
 

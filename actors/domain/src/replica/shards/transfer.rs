@@ -100,6 +100,7 @@ impl Replica {
             legal_holds,
             hooks,
             timers,
+            backlogs: _,
             alerts,
             monitors,
             quotas,
@@ -199,6 +200,7 @@ impl Replica {
                 self.leased.insert(open.id);
             }
             self.timers.opened(&open);
+            self.backlogs.opened(&open, open.slot != NO_SLOT);
             self.quotas.opened(&open);
             self.executions.insert(open.id, Arc::new(open));
         }

@@ -4,6 +4,7 @@ mod agents;
 mod alerts;
 mod attendance;
 mod backfills;
+mod backlog;
 mod bounds;
 mod breakers;
 mod calendars;

@@ -88,6 +88,17 @@ fn a_backlog_stays_pending_in_a_snapshot_and_in_a_fold() {
         world.client(Request::CancelExecution { execution: open.id }).expect("cancelled");
     }
     assert_eq!(fire_after(&mut world, 0), ["10-0", "10-1", "10-2"]);
+
+    world
+        .scheduler(Request::AdoptFormat { version: crate::replica::backlog::BACKLOG_SINCE, since: Since })
+        .expect("adopted");
+    assert_eq!(fire_after(&mut world, 0).len(), 1_997, "from this format on, the rest fires");
+    world.client(Request::DeleteTask { task: TASK, expected_version: None }).expect("deleted");
+    assert_eq!(world.open().len(), 1_997);
+    while world.replica.left_over() {
+        world.scheduler(Request::Continue).expect("accepted");
+    }
+    assert!(world.open().is_empty());
 }
 
 #[test]

@@ -45,6 +45,7 @@ impl Replica {
         let binding = Some(Arc::new(Binding {
             parameters: timer.parameters().map(|text| Sealed::in_clear(text.into())),
             timer: Some(TimerOrigin { key: timer.key().into(), set_by: timer.set_by().into() }),
+            is_backlog: skip.is_none() && self.timers.open_count(task) >= crate::timer::OPEN_PER_TASK_MAX,
             ..Binding::default()
         }));
         let Task { slot, id: task, version: task_version, next, .. } = *task;

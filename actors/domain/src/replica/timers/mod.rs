@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
+use super::backlog::BACKLOG_SINCE;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::limits::JOBS_PER_TASK_MAX;
 use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
@@ -71,9 +73,14 @@ impl Timers {
     }
 
     pub(super) fn opened(&mut self, execution: &Execution) {
-        if let Occurrence::Timer { .. } = execution.occurrence {
+        let is_backlog = execution.binding.as_ref().is_some_and(|binding| binding.is_backlog);
+        if matches!(execution.occurrence, Occurrence::Timer { .. }) && !is_backlog {
             self.open.entry((execution.tenant, execution.task)).or_default().insert(execution.id);
         }
+    }
+
+    pub(super) fn open_count(&self, task: &Task) -> usize {
+        self.open.get(&(task.tenant, task.id)).map_or(0, BTreeSet::len)
     }
 
     pub(super) fn closed(&mut self, execution: &Execution) {
@@ -107,6 +114,11 @@ impl Replica {
 
     /// All open executions of a task, including those of its timers but not the steps of its runs.
     pub fn open_executions_of<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a ExecutionId> {
+        self.open_before_backlog(task).chain(self.backlogs.of(task))
+    }
+
+    /// Those of them that are few enough for one command.
+    pub(super) fn open_before_backlog<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a ExecutionId> {
         task.activity.open.iter().chain(self.timers.open.get(&(task.tenant, task.id)).into_iter().flatten())
     }
 
@@ -123,11 +135,10 @@ impl Replica {
             Some("the task is paused")
         } else if self.security.is_disabled(task.tenant, &task.owner) {
             Some("the task's owner is disabled")
-        } else if self
-            .timers
-            .open
-            .get(&(task.tenant, task.id))
-            .is_some_and(|open| open.len() >= OPEN_PER_TASK_MAX)
+        } else if self.timers.open_count(task) >= OPEN_PER_TASK_MAX
+            && (self.format < BACKLOG_SINCE
+                || task.rules.is_workflow()
+                || self.open_count(task) >= JOBS_PER_TASK_MAX)
         {
             Some("the task has too many open executions")
         } else if self.is_at_quota(task.tenant) || self.holds_too_many_values(task.tenant) {

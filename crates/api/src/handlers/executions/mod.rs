@@ -4,13 +4,17 @@ pub mod artifacts;
 pub(crate) mod dead_letters;
 pub(crate) mod follow;
 
+use std::sync::Arc;
+
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpRequest, HttpResponse, web};
 use escapement_domain::execution::state::Status as DomainStatus;
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
+use escapement_service::executions::ending::WAIT_MAX;
 use escapement_service::executions::service::{LogQuery, OpenExecutionState};
 use escapement_service::limits::gate_input::{ExecutionChange, priority};
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow, OutputCursor};
@@ -18,7 +22,7 @@ use escapement_service::{Caller, Consistency};
 
 use crate::cursor::Listing;
 use crate::middleware::entry::Shared;
-use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey, Paging, ReadConsistency};
+use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey, Paging, ReadConsistency, WaitForEnd};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Parameters};
 
@@ -83,7 +87,7 @@ pub(crate) fn filter(
 /// Returns an execution.
 #[utoipa::path(
     get, path = "/api/executions/{id}", operation_id = "get_execution", tag = "executions",
-    params(ExecutionInPath, ReadConsistency),
+    params(ExecutionInPath, WaitForEnd, ReadConsistency),
     responses(
         (status = 200, description = "The execution", body = Execution),
         (status = 404, description = "Not found"),
@@ -92,9 +96,39 @@ pub(crate) fn filter(
 pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
+    let wait = read_wait(&mut parameters);
     parameters.finish()?;
     let row = call.service.execution_service().execution(&caller, call.execution()?).await?;
+    let row = await_end(&call, &caller, row, wait).await;
     Ok(HttpResponse::Ok().json(execution_response(&call, &caller, &row)))
+}
+
+pub(crate) fn read_wait(parameters: &mut Parameters) -> Span {
+    let within =
+        |wait| if wait <= WAIT_MAX { Ok(wait) } else { Err(format!("at most {WAIT_MAX} is allowed")) };
+    parameters
+        .read("wait", |text| escapement_formats::duration::parse(text).and_then(within))
+        .unwrap_or(Span::ZERO)
+}
+
+/// A request may have waited for its tenant's move already.
+pub(crate) fn wait_left(call: &Call, wait: Span) -> Span {
+    Span(wait.0.saturating_sub(u64::try_from(call.waited().as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// A caller whose credential was revoked or has expired meanwhile gets only what it could read at first.
+pub(crate) async fn await_end(
+    call: &Call,
+    caller: &Caller,
+    row: Arc<ExecutionRow>,
+    wait: Span,
+) -> Arc<ExecutionRow> {
+    if wait == Span::ZERO {
+        return row;
+    }
+    // A start has taken effect by now, so an error here must not make the client repeat it.
+    let ended = call.service.execution_service().await_end(caller, row.clone(), wait_left(call, wait)).await;
+    ended.ok().filter(|_| call.check_credential().is_ok()).unwrap_or(row)
 }
 
 /// Changes the priority of a queued execution.
@@ -218,7 +252,7 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 /// Retries an execution that has ended.
 #[utoipa::path(
     post, path = "/api/executions/{id}/retry", operation_id = "retry_execution", tag = "executions",
-    params(ExecutionInPath, ("force" = Option<bool>, Query, description = "Runs a step that was skipped by its condition. The audit log records who forced it"), IdempotencyKey),
+    params(ExecutionInPath, ("force" = Option<bool>, Query, description = "Runs a step that was skipped by its condition. The audit log records who forced it"), WaitForEnd, IdempotencyKey),
     responses(
         (status = 202, description = "The execution is queued again", body = Execution),
         (status = 409, description = "The execution succeeded, has not ended, or was skipped by its condition"),
@@ -227,11 +261,13 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
 pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let is_forced = parameters.flag("force");
+    let wait = read_wait(&mut parameters);
     parameters.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
     let row =
         call.service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
+    let row = await_end(&call, &caller, row, wait).await;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))
@@ -247,8 +283,9 @@ pub(crate) async fn status(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
-    Ok(HttpResponse::Ok()
-        .json(Counts::from(call.service.execution_service().execution_counts(&caller).await?)))
+    let counts = Counts::from(call.service.execution_service().execution_counts(&caller).await?);
+    let pending_timers = call.service.task_service().count_pending_timers(&caller);
+    Ok(HttpResponse::Ok().json(Counts { pending_timers, ..counts }))
 }
 
 /// Lists workers and their attempts: every node, and the external workers that hold or wait for work.

@@ -9,7 +9,7 @@ use actix_web::HttpResponse;
 use actix_web::error::JsonPayloadError;
 use actix_web::http::header::{ContentType, ETAG, LOCATION};
 use escapement_audit::json::AuditEvent;
-use escapement_documents::tasks::{self, RunRequest, State, TaskDefinition};
+use escapement_documents::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Kind;
 use escapement_domain::task::state::PauseTerms;
@@ -25,9 +25,12 @@ use escapement_service::{TaskFilter, TaskState, TaskView};
 
 use super::executions::execution_response;
 use crate::cursor::Listing;
+use crate::handlers::executions::{await_end, read_wait};
+use crate::openapi::parameters::WaitForEnd;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
 use crate::request::{Call, Content};
+use escapement_responses::workers::StartedExecutions;
 
 /// The default number of fires that `next` returns.
 const COUNT_DEFAULT: u64 = 5;
@@ -216,24 +219,46 @@ pub(crate) async fn expected_version(
 /// Runs a task manually. Its overlap policy applies.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/run", operation_id = "run_task", tag = "tasks",
-    params(TaskInPath, IdempotencyKey),
+    params(TaskInPath, WaitForEnd, IdempotencyKey),
     request_body(content = Option<RunRequest>, description = "Values for the task's parameters"),
     responses(
         (status = 202, description = "The execution", body = Execution, headers(("Location" = String))),
         (status = 404, description = "Task not found"),
-        (status = 422, description = "A value is missing, unknown or invalid"),
+        (status = 422, description = "A value is missing, unknown or invalid, or the task has too many open executions"),
     )
 )]
 pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
-    call.parameters()?.finish()?;
+    let mut parameters = call.parameters()?;
+    let wait = read_wait(&mut parameters);
+    parameters.finish()?;
     let node = call.content(&body)?;
     // No body, `null` and `{}` are the same request to an idempotency key.
     let caller = call.writer(node.filter(|node| node.field("parameters").is_some()))?;
     let row = call.service.task_service().run_task_with(&caller, call.task()?, node).await?;
+    let row = await_end(&call, &caller, row, wait).await;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()
         .insert_header((LOCATION, location))
         .json(execution_response(&call, &caller, &row)))
+}
+
+/// Starts up to 1,000 jobs of a task with `overlap: allow`: all or none.
+#[utoipa::path(
+    post, path = "/api/scheduled-tasks/{id}/runs", operation_id = "run_task_many", tag = "tasks",
+    params(TaskInPath, IdempotencyKey),
+    request_body = BulkRunRequest,
+    responses(
+        (status = 202, description = "The executions", body = StartedExecutions),
+        (status = 404, description = "Task not found"),
+        (status = 422, description = "A value is invalid, the task does not allow overlap, or it has too many open executions"),
+    )
+)]
+pub(crate) async fn run_many(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let ids = call.service.task_service().run_task_many(&caller, call.task()?, node).await?;
+    Ok(HttpResponse::Accepted().json(StartedExecutions::of(&ids)))
 }
 
 /// Pauses a task until it is resumed, or until the given time.

@@ -2,19 +2,24 @@
 //! asynchronously.
 
 use actix_web::HttpResponse;
+use escapement_domain::command::AttemptOutcome;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
 use escapement_executor::LeaseToken;
-use escapement_formats::json::Node;
+use escapement_formats::json::{Node, ValidationError};
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
-use escapement_responses::workers::{LeaseExtension, Leased, StoredOutput};
+use escapement_responses::workers::{
+    ExchangeResponse, LeaseExtension, Leased, ReportError, ReportResult, StoredOutput,
+};
 use escapement_security::TokenError;
+use escapement_service::Caller;
+use escapement_service::workers::exchange::{Exchange, ExchangeRequest, ReportOutcome};
 use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
 use escapement_service::workers::leasing::LeasedExecution;
 use escapement_service::workers::output::OutputReport;
 
-use crate::handlers::executions::{execution_response, live_details};
+use crate::handlers::executions::{execution_response, live_details, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Report};
@@ -36,25 +41,64 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;
     let mut request = input::lease_request(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
-    request.wait.0 =
-        request.wait.0.saturating_sub(u64::try_from(call.waited().as_millis()).unwrap_or(u64::MAX));
+    request.wait = wait_left(&call, request.wait);
     let leased = call
         .service
         .worker_service()
         .lease_while(&caller, &request, || call.check_credential().is_ok())
         .await?;
+    Ok(HttpResponse::Ok().json(List::whole(leased_items(&call, &caller, &leased, request.wait)?)))
+}
+
+/// Reports on many attempts and leases the next executions, in one request.
+///
+/// Each report has its own result. The idempotency key applies to the lease; a repeated completion gets the error 409.
+#[utoipa::path(
+    post, path = "/api/workers/{queue}/exchange", operation_id = "exchange_work", tag = "workers",
+    params(("queue" = String, Path, description = "The queue's name, as in the tasks' action; encode `%` as `%25`"), IdempotencyKey),
+    request_body = ExchangeRequest,
+    responses(
+        (status = 200, description = "The results of the reports, and the leased executions", body = ExchangeResponse),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn exchange(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let mut request = Exchange::parse(&call.text_segment("queue"), node).map_err(Problem::invalid)?;
+    request.lease.wait = wait_left(&call, request.lease.wait);
+    let (outcomes, leased) =
+        call.service.worker_service().exchange(&caller, &request, || call.check_credential().is_ok()).await?;
+    let to_result = |mut outcome: ReportOutcome| {
+        let error = outcome
+            .error
+            .take()
+            .map(Problem::from)
+            .map(|problem| ReportError::new(problem.status.as_u16(), problem.code(), problem.detail()));
+        ReportResult::of(&outcome, error)
+    };
+    let items = leased_items(&call, &caller, &leased, request.lease.wait)?;
+    Ok(HttpResponse::Ok().json(ExchangeResponse::new(outcomes.into_iter().map(to_result).collect(), items)))
+}
+
+fn leased_items(
+    call: &Call,
+    caller: &Caller,
+    leased: &[LeasedExecution],
+    wait: Span,
+) -> Result<Vec<Leased>, Problem> {
     match call.check_credential() {
         // The token was accepted for this request, and the worker can report with its next one.
-        Err(TokenError::Expired) if !leased.is_empty() || request.wait == Span::ZERO => {}
+        Err(TokenError::Expired) if !leased.is_empty() || wait == Span::ZERO => {}
         // If a revocation overtook the proposal, the payloads are withheld and the leases expire.
         checked => checked?,
     }
     let to_response = |leased: &LeasedExecution| {
-        let (task_name, open) = live_details(&call, &caller, &leased.row);
+        let (task_name, open) = live_details(call, caller, &leased.row);
         Leased::of(leased, caller.tenant(), task_name, open)
     };
-    let items: Vec<Leased> = leased.iter().map(to_response).collect();
-    Ok(HttpResponse::Ok().json(List::whole(items)))
+    Ok(leased.iter().map(to_response).collect())
 }
 
 /// Sends a heartbeat: extends the attempt's lease and returns whether the attempt should stop.
@@ -166,6 +210,10 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
         }
         Some(token) => {
             let outcome = input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?.outcome;
+            if matches!(outcome, AttemptOutcome::HandedBack | AttemptOutcome::NotStarted) {
+                let detail = "a target reports `succeeded` or `failed`".into();
+                return Err(Problem::invalid(vec![ValidationError { pointer: "/outcome".into(), detail }]));
+            }
             call.service.worker_service().target_completes(call.correlation_id(), id, token, outcome).await?
         }
     };

@@ -20,6 +20,15 @@ fn a_signature_matches_the_standard_webhooks_example() {
 }
 
 #[test]
+fn a_secret_without_padding_signs_as_text_and_as_base64() {
+    let as_text = signature(&BASE64.encode("whsec_a2V5cw"), "text");
+    assert_eq!(
+        signature("whsec_a2V5cw", "text"),
+        format!("{as_text} {}", signature("whsec_a2V5cw==", "text"))
+    );
+}
+
+#[test]
 fn a_webhook_is_a_cloud_event_with_a_stable_id() {
     let action =
         webhook("https://h/".into(), Some("whsec_AAAA"), &message("TaskFailed", &["a"], 1), Timestamp(1_500));

@@ -228,7 +228,7 @@ impl Replica {
             }
             Event::TaskDeleted { slot, .. } => {
                 let open =
-                    self.tasks.get(*slot).map(|task| Vec::from_iter(self.open_executions_of(task).copied()));
+                    self.tasks.get(*slot).map(|task| Vec::from_iter(self.open_before_backlog(task).copied()));
                 open.into_iter().flatten().for_each(|run| self.stop_workflow(run, CancelCause::TaskDeleted));
             }
             _ => {}

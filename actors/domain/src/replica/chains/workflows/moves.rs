@@ -46,7 +46,7 @@ impl ApplyContext<'_> {
 
     /// Returns whether the run has left the queue.
     fn start_workflow(&mut self, execution: ExecutionId) -> bool {
-        if self.cancel_if_owner_disabled(execution) {
+        if self.cancel_if_disallowed(execution) {
             return true;
         }
         let Some(open) = self.replica.executions.get(&execution) else { return false };
