@@ -39,6 +39,8 @@ use crate::ports::{Clock, Entropy};
 /// The delay after the first failed request. It doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3);
+/// The shortest time between two messages about one outage.
+const LOG_INTERVAL: Duration = Duration::from_secs(20);
 /// How long new output waits for more, so that a talkative job does not cause a request for each line.
 const OUTPUT_DELAY: Duration = Duration::from_millis(200);
 /// How often an instance asks whether it may replace another.
@@ -104,6 +106,7 @@ pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Re
 async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &Loans) -> String {
     let supervisors = &dependencies.supervisors;
     let mut delay = None;
+    let mut logged = (String::new(), Duration::ZERO);
     loop {
         let report = dependencies.report.borrow().clone();
         let request = session.request(report);
@@ -136,8 +139,10 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
             Ok(Err(SyncError::Unavailable(error))) => error,
             Err(_) => format!("no response within {timeout:?}"),
         };
-        if delay.is_none() {
+        // The reason can change during an outage, for example when a restored cluster does not know the agent.
+        if delay.is_none() || (error != logged.0 && sent >= logged.1 + LOG_INTERVAL) {
             tracing::warn!(error, "cannot reach the cluster; running attempts continue");
+            logged = (error, sent);
         }
         session.lost_contact();
         let longest = RETRY_DELAY_MAX.min(session.heartbeat_interval());

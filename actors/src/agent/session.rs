@@ -10,6 +10,7 @@ use escapement_domain::agent::protocol::{
     Position, SyncRequest, UPLOAD_BYTES_MAX, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
+use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
@@ -296,7 +297,7 @@ impl Session {
         }
         let offer = self.offers.remove(&id).or(order.map(|order| Offer { order, is_accepting: false }));
         if is_lent || (offer.is_none() && is_accepted == Some(true)) {
-            self.declined.insert(id, AgentEnd::Lost);
+            self.declined.insert(id, is_accepted.map_or(AgentEnd::Lost, |_| AgentEnd::Unknown(Since)));
             return true;
         }
         if is_cancelled || (is_accepted.is_some() && self.instance.is_blocked()) {

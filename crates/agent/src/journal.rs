@@ -33,6 +33,8 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// The free space that an attempt needs for its entry, its first output and its end.
 const FREE_BYTES_MIN: u64 = 256 * 1024;
+/// The part of it that is held for the two copies of the end.
+const RESERVED_BYTES: u64 = 128 * 1024;
 
 /// The journal of a host.
 #[derive(Debug)]
@@ -200,6 +202,16 @@ impl AttemptFiles {
     pub(crate) fn create(&self) -> io::Result<()> {
         ignore_missing(fs::remove_dir_all(&self.directory))?;
         create_directory(&self.directory, PRIVATE)
+    }
+
+    /// Holds disk space for the end until the file is dropped, because the attempt's own output may fill the disk. Some file
+    /// systems cannot reserve any.
+    pub(crate) fn reserve_space(&self) -> Option<File> {
+        let path = self.directory.join("reserve");
+        let file = File::create(&path).ok()?;
+        fs::remove_file(path).ok()?;
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, RESERVED_BYTES).ok()?;
+        Some(file)
     }
 
     /// Records durably that the attempt starts.

@@ -8,7 +8,7 @@
 //! output and artifacts are durable. If this process dies, the program's guardian kills the program.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, Read as _};
+use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -85,10 +85,17 @@ pub fn supervise_attempt() -> ExitCode {
     match supervise() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("escapement {SUPERVISE_ATTEMPT}, which only an agent may run, failed: {error}");
+            report(format_args!(
+                "escapement {SUPERVISE_ATTEMPT}, which only an agent may run, failed: {error}"
+            ));
             ExitCode::FAILURE
         }
     }
+}
+
+/// Standard error is a file beside the journal, and `eprintln!` panics if its disk is full.
+fn report(error: std::fmt::Arguments<'_>) {
+    let _ = writeln!(io::stderr(), "{error}");
 }
 
 fn supervise() -> io::Result<()> {
@@ -104,14 +111,16 @@ fn supervise() -> io::Result<()> {
     let listener = std::os::unix::net::UnixListener::from(io::stdout().as_fd().try_clone_to_owned()?);
     listener.set_nonblocking(true)?;
     let spool = Arc::new(SpoolWriter::create(&briefing.files.output())?);
+    let reserve = briefing.files.reserve_space();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let attempt = tokio::task::LocalSet::new();
     let end = attempt.block_on(&runtime, run(&briefing, &order, &spool, listener));
     // This kills whatever still runs.
     drop(attempt);
     runtime.shutdown_background();
+    drop(reserve);
     if let Err(error) = spool.finish(SystemClock.now()) {
-        eprintln!("cannot sync the output: {error}");
+        report(format_args!("cannot sync the output: {error}"));
     }
     let end = end?;
     for _ in 1..END_WRITES_MAX {
@@ -161,13 +170,13 @@ async fn run(
         Err(failure) => return Ok(refused(briefing.id, spool, failure)),
     };
     let (started_at, result_bytes_max) = (SystemClock.now(), order.result_bytes_max);
-    let (report, ended) = oneshot::channel();
+    let (send_end, ended) = oneshot::channel();
     // The attempt's task is first polled after the deadline below has been checked.
     let handle = attempt::start(AttemptDependencies {
         order: Box::new(order),
         executor,
         output: spool.clone(),
-        ended: Box::new(move |finished| drop(report.send(finished))),
+        ended: Box::new(move |finished| drop(send_end.send(finished))),
     });
     let link = Link { spool, is_waiting, cancel: CancellationToken::new() };
     let cancel = async {

@@ -68,7 +68,7 @@ impl Followed {
     fn spooled(&self) -> Position {
         let artifact_bytes = match &self.end {
             Some(AgentEnd::Finished(result)) => result.artifacts.iter().map(|artifact| artifact.bytes).sum(),
-            Some(AgentEnd::Lost) | None => 0,
+            Some(AgentEnd::Lost | AgentEnd::Unknown(_)) | None => 0,
         };
         Position { chunks: self.output.chunks(), artifact_bytes }
     }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::agent::AgentEvent;
 use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -130,6 +131,7 @@ impl ExecutionModel {
             Event::TaskLost { .. } if before == Stage::Lent => (Stage::Ended { succeeded: false }, true),
             Event::TaskStarted { .. } => (Stage::Granted, before == Stage::Queued),
             Event::TaskRetry { .. } => (Stage::Retrying, is_granted),
+            Event::Agent(AgentEvent::Deferred { .. }, _) => (Stage::Retrying, before == Stage::Queued),
             Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => {
                 (Stage::Queued, before == Stage::Retrying)
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::agent::IfOffline;
+use escapement_domain::agent::{AgentEvent, IfOffline};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::ExecutionId;
@@ -107,6 +107,10 @@ impl RetryState {
                     .contains(&waited)
                     .then_some(())
                     .ok_or_else(|| format!("waits {waited} ms, not {shortest} to {longest}"))
+            }
+            Event::Agent(AgentEvent::Deferred { until, .. }, _) => {
+                self.until = Some(*until);
+                Ok(())
             }
             Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => {
                 let until = self.until.take();

@@ -232,6 +232,8 @@ pub struct Instances {
     unresponsive: u64,
     claims: BTreeMap<u64, Claim>,
     duplicate: Option<(Timestamp, Duplicate)>,
+    /// When an instance last replaced one of another data directory or boot.
+    taken_over_at: Option<Timestamp>,
 }
 
 impl Instances {
@@ -245,6 +247,11 @@ impl Instances {
     #[must_use]
     pub fn obstacle(&self) -> Option<&Arc<str>> {
         self.obstacle.as_ref()
+    }
+
+    /// When an instance last replaced one whose attempts it may not know.
+    pub(crate) fn taken_over_at(&self) -> Option<Timestamp> {
+        self.taken_over_at
     }
 
     /// The last refusal, if it is recent.
@@ -356,10 +363,15 @@ impl Instances {
         at: Timestamp,
     ) -> Option<Self> {
         if let InstanceFact::Started(instance) = fact {
+            let current = instance.clone()?;
+            let taken_over_at = known
+                .as_ref()
+                .and_then(|it| if current.follows(&it.current) { it.taken_over_at } else { Some(at) });
             // Their incidents stay open until their own ends are recorded.
             let (obstacle, duplicate) = known.map(|it| (it.obstacle, it.duplicate)).unwrap_or_default();
             return Some(Self {
-                current: instance.clone()?,
+                current,
+                taken_over_at,
                 is_stopped: false,
                 obstacle,
                 probe: 0,
@@ -394,5 +406,6 @@ impl Instances {
     pub(crate) fn rewind(&mut self, back: &impl Fn(Timestamp) -> Timestamp) {
         self.claims.values_mut().for_each(|claim| claim.at = back(claim.at));
         self.duplicate.iter_mut().for_each(|(at, _)| *at = back(*at));
+        self.taken_over_at = self.taken_over_at.map(back);
     }
 }

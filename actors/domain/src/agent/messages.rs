@@ -118,6 +118,8 @@ pub enum AgentEnd {
     Finished(Box<AttemptResult>),
     /// It no longer runs and its outcome is unknown: the host rebooted, or its supervisor died or killed it.
     Lost,
+    /// The host has no trace of it: the host was reverted, or is a copy of the one that may still run it.
+    Unknown(Since<23>),
 }
 
 /// A fact about an agent. The events of a node are in the cluster's own log.
@@ -233,13 +235,13 @@ pub enum AgentEvent {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// An execution waits, because an attempt from before a restore or an import may still run on a host.
+    /// An execution waits: a worker has returned it, or an earlier attempt may still run, as after a restore.
     Deferred {
         /// The task.
         task: TaskId,
         /// The execution.
         execution: ExecutionId,
-        /// When that attempt's supervisor has killed it.
+        /// When it is queued again.
         until: Timestamp,
         /// The format version that added this variant.
         since: Since<23>,

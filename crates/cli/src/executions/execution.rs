@@ -207,7 +207,11 @@ impl ExecutionCommand {
             Self::Cancel { execution, force } => {
                 let request = Request::post(execution.path(&["cancel"])).with_fresh_key()?;
                 let response = client.execute(&request.query("force", force.then_some(true))).await?;
-                screen.confirmation(&response, &format!("execution {} is being cancelled", execution.id))
+                let caveat = if force { "; a silent host may run it until it returns" } else { "" };
+                screen.confirmation(
+                    &response,
+                    &format!("execution {} is being cancelled{caveat}", execution.id),
+                )
             }
             Self::Priority { execution, priority } => {
                 let request = Request::patch(execution.path(&[])).with_fresh_key()?;

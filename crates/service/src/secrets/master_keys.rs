@@ -159,6 +159,7 @@ impl<'a> SecretService<'a> {
         let (mut status, keys) =
             futures::join!(self.cluster_service().group_status(), self.master_key_status(STATUS_TIMEOUT));
         status.own_warnings.extend(keys.warnings());
+        status.own_warnings.extend(self.shard_service().cold_start_warnings());
         let tenant = &caller.principal.tenant;
         if self.shard_service().is_paused(tenant) {
             status.own_warnings.push(format!(

@@ -31,6 +31,18 @@ impl ShardService<'_> {
         tokio::task::spawn_local(run((*self).clone(), waits));
     }
 
+    pub(crate) fn cold_start_warnings(self) -> Vec<String> {
+        let machine = &self.deps.machine;
+        let effect = match machine.is_held() {
+            true => "nothing runs until it does (shards.wait_at_start)",
+            false => "a tenant that has moved there may run twice",
+        };
+        let warning = |shard: &Arc<str>| {
+            format!("shard {shard} has not responded since this cluster started; {effect}")
+        };
+        machine.read(|replica| replica.unconfirmed_shards().iter().map(warning).collect())
+    }
+
     fn silent_shards(self) -> BTreeSet<Arc<str>> {
         let verdicts = self.shards.routing.verdicts.lock();
         self.peers().into_iter().filter(|shard| !verdicts.contains_key(shard)).collect()

@@ -198,7 +198,6 @@ impl ApplyContext<'_> {
         let open = steps.chain([execution]).filter_map(|id| self.replica.executions.get(&id));
         let on_hosts = open.filter(|open| open.agent().is_some()).take(AGENT_CHANGES_PER_COMMAND_MAX);
         for open in on_hosts.cloned().collect::<Vec<_>>() {
-            self.record_contact((open.id, open.grant().map_or(0, |grant| grant.token)), true);
             let cause = open.cancelling.unwrap_or(CancelCause::Requested);
             self.record(open.tenant, execution_rules::stopped(&open, cause, None));
             self.continue_after(&open);

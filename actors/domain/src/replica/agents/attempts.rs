@@ -5,18 +5,20 @@
 
 use std::sync::Arc;
 
-use crate::agent::instance::Acceptance;
+use crate::agent::instance::{Acceptance, Instances};
 use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
+use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::RequeueCause;
 use crate::execution::decide as execution_rules;
-use crate::execution::state::{Execution, Holder};
+use crate::execution::state::{Execution, Holder, Stage};
 use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
 use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
+use crate::timestamp::Timestamp;
 
 impl Replica {
     /// Whether an attempt on an agent is kept however long its host is silent.
@@ -71,6 +73,7 @@ impl ApplyContext<'_> {
                     self.continue_after(&open);
                 }
                 Some(AgentEnd::Lost) => self.take_from_agent(&open, token),
+                Some(AgentEnd::Unknown(_)) => self.take_unknown(&open, &update.agent, token),
                 None => {}
             }
         }
@@ -123,6 +126,24 @@ impl ApplyContext<'_> {
         self.record_contact((open.id, token), true);
         self.record(open.tenant, execution_rules::revoked(open, RequeueCause::WorkerLost { token }));
         self.continue_after(open);
+    }
+
+    /// If the instance that accepted an attempt was replaced by a copy, the attempt may still run there. The next one
+    /// then waits as if its host were silent.
+    fn take_unknown(&mut self, open: &Execution, agent: &AgentId, token: u64) {
+        let taken_over_at = self.replica.instances(agent).and_then(Instances::taken_over_at);
+        let is_earlier = |taken_over_at: &Timestamp| match self.replica.acceptance(open) {
+            Some(Acceptance::Accepted { at, .. }) => at <= *taken_over_at,
+            Some(Acceptance::Overdue(_)) => true,
+            Some(Acceptance::Offered) | None => false,
+        };
+        let until = taken_over_at.filter(is_earlier).map(|at| at.plus(open.rules.silence_timeout()));
+        self.take_from_agent(open, token);
+        let is_queued = self.replica.executions.get(&open.id).is_some_and(|open| open.stage == Stage::Queued);
+        if let Some(until) = until.filter(|until| is_queued && *until > self.at) {
+            let deferred = AgentEvent::Deferred { task: open.task, execution: open.id, until, since: Since };
+            self.record_agent(open.tenant, deferred);
+        }
     }
 
     pub(super) fn record_contact(&mut self, id: AttemptId, is_reachable: bool) {

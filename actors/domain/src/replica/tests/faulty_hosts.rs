@@ -82,6 +82,24 @@ fn a_claimant_takes_over_from_a_silent_instance_but_a_delayed_request_does_not()
 }
 
 #[test]
+fn an_attempt_that_a_copy_does_not_know_is_not_repeated_while_the_original_may_run_it() {
+    for (lock, hosts) in [(1, "a"), (2, "")] {
+        let mut world = World::with_instances("a", &on(one()));
+        world.run_patch();
+        world.accept_on("a", 1);
+        for _ in 0..2 {
+            world.attend("a", process(2, lock));
+            world.now += 10_000;
+        }
+        let (agent, (execution, token)) = (world.host("a"), world.attempt_on("a"));
+        let update =
+            AttemptUpdate { agent, execution, token, stored_on: None, end: Some(AgentEnd::Unknown(Since)) };
+        world.observe(AgentRequest::UpdateAttempts(vec![update]));
+        assert_eq!((world.recorded("TaskRequeued"), world.busy_hosts().as_str()), (1, hosts));
+    }
+}
+
+#[test]
 fn an_offer_that_is_not_accepted_goes_to_another_host_even_at_most_once() {
     let mut world = World::with_instances("a b", &Definition { delivery: Delivery::AtMostOnce, ..on(one()) });
     world.run_patch();

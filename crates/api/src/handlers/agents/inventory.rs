@@ -89,7 +89,7 @@ async fn set_drained(call: &Call, body: &Content, drained: bool) -> HandlerResul
     call.no_content(body)?;
     let caller = call.writer(None)?;
     let view = call.service.agent_service().drain_agent(&caller, call.segment("name"), drained).await?;
-    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view)))
+    Ok(HttpResponse::Ok().json(agent_response(call, &caller, view)))
 }
 
 /// Replaces an agent's labels. They decide which tasks, and so which secrets, it receives.

@@ -167,7 +167,7 @@ mod tests {
             bounds,
         ) {
             AgentEnd::Finished(result) => *result,
-            AgentEnd::Lost => panic!("it has a result"),
+            AgentEnd::Lost | AgentEnd::Unknown(_) => panic!("it has a result"),
         }
     }
 
