@@ -1,13 +1,23 @@
 // An app: a set of tasks that share a label, a name prefix and a queue.
-import { createClient, resolveConnection, type Client, type ClientOptions } from "./client.js";
+import { connect, resolveConnection, type Client, type ClientOptions } from "./client.js";
 import { define, type TaskOptions } from "./definition.js";
-import { parseParameters } from "./parameters.js";
+import type { TaskParameters } from "./parameters.js";
+import type { Cluster } from "./result.js";
 import { sync, type SyncOptions, type SyncResult } from "./sync.js";
 import { Task } from "./task.js";
 import type { Context, Handler } from "./worker/job.js";
 import { work, type WorkOptions } from "./worker/work.js";
 
 export type AppOptions = ClientOptions;
+
+/** The key of the state that the `testing` entry point shares. The package does not export it. */
+export const INTERNALS = Symbol("internals");
+
+interface Internals {
+  tasks: Map<string, { definition: Task["definition"]; parameters: TaskParameters; handler: Handler }>;
+  /** Replaces the real cluster in tests. */
+  substitute?: Cluster;
+}
 
 /**
  * Declares tasks, deploys them with `sync()`, and runs them with `work()`.
@@ -19,8 +29,9 @@ export type AppOptions = ClientOptions;
 export class App {
   readonly name: string;
   readonly #options: AppOptions;
-  readonly #tasks = new Map<string, { definition: Task["definition"]; handler: Handler }>();
-  #client: Client | undefined;
+  readonly #tasks: Internals["tasks"] = new Map();
+  readonly [INTERNALS]: Internals = { tasks: this.#tasks };
+  #connected: Cluster | undefined;
 
   constructor(name: string, options: AppOptions = {}) {
     requireName("an app", name);
@@ -30,7 +41,17 @@ export class App {
 
   /** The client for the whole API. It is created on first use, so declaring tasks needs no token. */
   get client(): Client {
-    return (this.#client ??= createClient(this.#options));
+    return this.#cluster().client;
+  }
+
+  #cluster(): Cluster {
+    const { substitute } = this[INTERNALS];
+    if (substitute) return substitute;
+    if (!this.#connected) {
+      const connection = resolveConnection(this.#options);
+      this.#connected = { client: connect(connection), timeoutMs: connection.timeoutMs };
+    }
+    return this.#connected;
   }
 
   /**
@@ -38,21 +59,21 @@ export class App {
    *
    * @throws TypeError if the name is invalid or taken, or the options contradict each other.
    */
-  task<Input extends object = Record<string, never>, Output = Input>(
+  task<Input extends object = Record<string, never>, Output = Input, Result = unknown>(
     name: string,
     options: TaskOptions<Input, Output>,
-    handler: (ctx: Context, parameters: Output) => unknown,
-  ): Task<Input> {
+    handler: (ctx: Context, parameters: Output) => Result,
+  ): Task<Input, Awaited<Result>> {
     requireName("a task", name);
-    const definition = define(this.name, name, options);
+    const { definition, parameters } = define(this.name, name, options);
     if (typeof handler !== "function") throw new TypeError(`${definition.name}: handler must be a function`);
     if (this.#tasks.has(definition.name)) throw new TypeError(`${definition.name} is declared twice`);
-    const parse = (values: unknown) => parseParameters(definition.name, options.parameters, values);
     this.#tasks.set(definition.name, {
       definition,
-      handler: async (ctx, values) => handler(ctx, (await parse(values)) as Output),
+      parameters,
+      handler: async (ctx, values) => handler(ctx, (await parameters.decode(values)) as Output),
     });
-    return new Task(this, definition, parse);
+    return new Task(() => this.#cluster(), definition, parameters);
   }
 
   /**
@@ -73,12 +94,8 @@ export class App {
    */
   async work(options: WorkOptions = {}): Promise<void> {
     if (this.#tasks.size === 0) throw new TypeError(`${this.name} has no tasks: declare them before work()`);
-    const dispatch: Handler = (ctx, values) => {
-      const task = this.#tasks.get(ctx.taskName);
-      if (!task) throw new Error(`this worker has no handler for ${ctx.taskName}: deploy workers before sync()`);
-      return task.handler(ctx, values);
-    };
-    await work(resolveConnection(this.#options), this.name, dispatch, options);
+    if (this[INTERNALS].substitute) throw new TypeError(`${this.name} uses a TestCluster: call its runDue() instead`);
+    await work(resolveConnection(this.#options), this.name, this.#tasks, options);
   }
 }
 

@@ -43,8 +43,11 @@ export function resolveConnection({
   return { addresses, token: token.trim(), timeoutMs, retryMs };
 }
 
-/** Clients that share a transport fail over together. */
-export function connect(connection: Connection, transport = new Transport(connection.addresses)): Client {
+/** Tests pass a transport that needs no cluster. */
+export function connect(
+  connection: Connection,
+  transport: Pick<Transport, "fetch"> = new Transport(connection.addresses),
+): Client {
   const client = createFetchClient<paths>({
     baseUrl: ANY_NODE,
     headers: { authorization: `Bearer ${connection.token}` },

@@ -1,7 +1,7 @@
 // Builds a task definition from the options of `app.task()`.
 import type { Schemas } from "./client.js";
 import { requireInteger } from "./options.js";
-import { declareParameters, type ParameterSchema } from "./parameters.js";
+import { TaskParameters, type ParameterSchema } from "./parameters.js";
 
 type Definition = Schemas["TaskDefinition"];
 
@@ -20,9 +20,13 @@ export interface TaskOptions<Input = unknown, Output = Input>
   parameters?: ParameterSchema<Input, Output>;
 }
 
-export function define(app: string, task: string, options: TaskOptions): Definition {
+export function define(
+  app: string,
+  task: string,
+  options: TaskOptions,
+): { definition: Definition; parameters: TaskParameters } {
   const name = `${app}.${task}`;
-  const { cron, timezone, every, trigger, retry, parameters, labels, ...fields } = options;
+  const { cron, timezone, every, trigger, retry, parameters: schema, labels, ...fields } = options;
   const triggers: Schemas["Trigger"][] = trigger ? [trigger] : [];
   if (cron !== undefined) triggers.push({ type: "cron", expression: cron, timezone });
   if (every !== undefined) triggers.push({ type: "interval", every });
@@ -32,13 +36,18 @@ export function define(app: string, task: string, options: TaskOptions): Definit
     throw new TypeError(`${name}: name, action and labels.app are set by the app`);
   }
   if (typeof retry === "number") requireInteger(`${name}: retry`, retry, 1);
-  return {
+  const policy = typeof retry === "number" ? { max_attempts: retry } : retry;
+  const parameters = new TaskParameters(name, schema);
+  // Otherwise `run` would be skipped while any other execution of the task is open.
+  if (["timer", "manual"].includes(triggers[0]?.type ?? "timer")) fields.overlap ??= "allow";
+  const definition: Definition = {
     ...fields,
     name,
     labels: { ...labels, app },
     trigger: triggers[0] ?? { type: "timer" },
     action: { type: "queue", queue: app },
-    retry: typeof retry === "number" ? { max_attempts: retry } : retry,
-    parameters: parameters && declareParameters(name, parameters),
+    retry: policy,
+    parameters: parameters.declared,
   };
+  return { definition, parameters };
 }

@@ -32,6 +32,30 @@ export class VerificationError extends Error {
   override name = "VerificationError";
 }
 
+/** An execution ended without a result: it failed, timed out, or was cancelled, skipped or lost. */
+export class JobFailedError extends Error {
+  override name = "JobFailedError";
+  readonly status: Schemas["Status"];
+  /** The class and code of the last attempt's failure. */
+  readonly failure: Schemas["Failure"] | null;
+
+  constructor(readonly execution: Schemas["Execution"]) {
+    const { id, task_name, status, error, reason, attempts } = execution;
+    super(`${task_name}, execution ${id}: ${[status, error ?? reason].filter(Boolean).join(": ")}`);
+    this.status = status;
+    this.failure = attempts.at(-1)?.failure ?? null;
+  }
+}
+
+/** The `timeout` of `result()` has passed. The execution continues, and can be awaited again. */
+export class ResultTimeoutError extends Error {
+  override name = "ResultTimeoutError";
+
+  constructor(readonly execution: Schemas["Execution"]) {
+    super(`${execution.task_name}, execution ${execution.id}: still ${execution.status} after the timeout`);
+  }
+}
+
 /** Why a job must stop. */
 export type StopReason = "cancelled" | "timeout" | "lease_lost" | "shutdown";
 
@@ -58,5 +82,14 @@ export class JobFailure extends Error {
     options?: ErrorOptions,
   ) {
     super(message, options);
+  }
+}
+
+/** Fails the execution without a retry. */
+export class PermanentError extends JobFailure {
+  override name = "PermanentError";
+
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, { failure: { class: "permanent" } }, options);
   }
 }

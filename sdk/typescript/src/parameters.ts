@@ -1,54 +1,131 @@
-// Converts a Standard Schema into a task's `parameters`, and validates values against it.
+// Converts a Standard Schema into a task's `parameters`, and its values to and from JSON.
+import { isDeepStrictEqual } from "node:util";
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from "@standard-schema/spec";
+import { isObject, pick, resolve, storable, type JsonSchema } from "./schema.js";
+import { COMPUTED, zodOptions } from "./zod.js";
 
 /** An object schema that validates values and converts to JSON Schema, such as Zod's `z.object()`. */
 export type ParameterSchema<Input = unknown, Output = Input> = StandardSchemaV1<Input, Output> &
   StandardJSONSchemaV1<Input, Output>;
 
-type JsonSchema = Record<string, unknown>;
+type Values = Record<string, unknown>;
+/** Zod adds the expected type, and the issues of each alternative of a union. */
+type Issue = StandardSchemaV1.Issue & { expected?: string; errors?: Issue[][] };
 
-const PATTERN_BYTES_MAX = 256;
-const LOOKAROUND_OR_BACKREFERENCE = /\(\?<?[=!]|\\[1-9k]/;
-const FORMATS = "date time date-time duration email hostname ipv4 ipv6 uri uri-reference uuid json-pointer".split(" ");
-const SUBSCHEMAS = ["items", "prefixItems", "additionalProperties", "propertyNames", "anyOf", "oneOf", "allOf"];
+/** The stored default of a parameter whose default is computed. The worker replaces it. */
+const PLACEHOLDER = { computed: true };
+const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 
-export function declareParameters(task: string, schema: ParameterSchema): Record<string, JsonSchema> {
-  const root = schema["~standard"]?.jsonSchema?.input({ target: "draft-2020-12" });
-  if (root?.type !== "object" || !root.properties) {
-    throw new TypeError(`${task}: parameters must be an object schema with Standard JSON Schema, such as z.object()`);
+export class TaskParameters {
+  /** The `parameters` of the task's definition. */
+  readonly declared: Record<string, JsonSchema> | undefined;
+  readonly #computed = new Map<string, () => unknown>();
+
+  constructor(
+    private readonly task: string,
+    private readonly schema: ParameterSchema | undefined,
+  ) {
+    this.declared = schema && this.#declare(schema);
   }
-  const properties = structuredClone(root.properties) as Record<string, JsonSchema>;
-  for (const [name, property] of Object.entries(properties)) {
-    const isRequired = Array.isArray(root.required) && root.required.includes(name);
-    if (!isRequired && !("default" in property || "from" in property)) {
-      throw new TypeError(`${task}: the optional parameter ${name} needs a default, which may be null`);
+
+  #declare({ "~standard": standard }: ParameterSchema): Record<string, JsonSchema> {
+    const computed: (() => unknown)[] = [];
+    const libraryOptions = standard?.vendor === "zod" ? zodOptions(this.task, computed) : undefined;
+    const root = standard?.jsonSchema?.input({ target: "draft-2020-12", libraryOptions }) ?? {};
+    const { type, properties, required } = resolve(root, root);
+    if (type !== "object" || !isObject(properties)) {
+      const expected = "an object schema with Standard JSON Schema, such as z.object()";
+      throw new TypeError(`${this.task}: parameters must be ${expected}`);
     }
-    removeUnsupportedChecks(property);
+    const declared: Record<string, JsonSchema> = {};
+    for (const [name, value] of Object.entries(properties)) {
+      const property = resolve(value as JsonSchema, root);
+      const sources = pick(property, ["default", "from"]);
+      if (Object.keys(sources).length === 0 && !(Array.isArray(required) && required.includes(name))) {
+        throw new TypeError(`${this.task}: the optional parameter ${name} needs a default, which may be null`);
+      }
+      const stored = storable(value as JsonSchema, root);
+      const compute = computed[Number(property[COMPUTED])];
+      if (compute) {
+        this.#computed.set(name, compute);
+        const anyOf = [stored, { const: PLACEHOLDER }];
+        declared[name] = { ...pick(stored, ["title", "description"]), anyOf, ...sources, default: PLACEHOLDER };
+      } else {
+        declared[name] = { ...stored, ...sources };
+      }
+    }
+    return declared;
   }
-  return properties;
+
+  /**
+   * Validates values, and returns the input to send: the worker parses it, and a transform must apply only once.
+   *
+   * Computed defaults are filled in, so that all attempts get the same value. A request that the caller may repeat
+   * must stay the same, so it leaves them to the worker.
+   */
+  async encode(input: unknown, isRepeatable: boolean): Promise<Values | undefined> {
+    if (!this.schema || !isObject((input ??= {}))) {
+      await this.parse(input);
+      return input as Values | undefined;
+    }
+    const values = { ...(input as Values) };
+    for (const [name, compute] of isRepeatable ? [] : this.#computed) {
+      if (values[name] === undefined) values[name] = compute();
+    }
+    const parsed = await this.parse(values);
+    // The cluster refuses the unknown fields that the schema strips.
+    const isKept = (name: string) => name in (this.declared ?? {}) || (isObject(parsed) && name in parsed);
+    return pick(values, Object.keys(values).filter(isKept));
+  }
+
+  /** Validates values, and returns the handler's argument. */
+  async parse(values: unknown): Promise<unknown> {
+    return this.schema ? this.#valueOf(await this.schema["~standard"].validate(values ?? {})) : {};
+  }
+
+  /** As `parse`, for values that come from the cluster as JSON. It modifies them. */
+  async decode(json: unknown): Promise<unknown> {
+    if (!this.schema) return {};
+    const values = (json ?? {}) as Values;
+    for (const name of this.#computed.keys()) {
+      if (isDeepStrictEqual(values[name], PLACEHOLDER)) delete values[name];
+    }
+    for (;;) {
+      const result = await this.schema["~standard"].validate(values);
+      if (!result.issues || !restoreDates(values, result.issues, [])) return this.#valueOf(result);
+    }
+  }
+
+  #valueOf(result: StandardSchemaV1.Result<unknown>): unknown {
+    if (!result.issues) return result.value;
+    const issues = result.issues.map((issue) => `${["parameters", ...pathOf(issue)].join(".")}: ${issue.message}`);
+    throw new TypeError(`${this.task}: ${issues.join("; ")}`);
+  }
 }
 
-/** The cluster rejects some formats and patterns that libraries emit. `parseParameters` still enforces them. */
-function removeUnsupportedChecks(value: unknown): void {
-  if (typeof value !== "object" || value === null) return;
-  const schema = value as JsonSchema;
-  const pattern = String(schema.pattern ?? "");
-  if (Buffer.byteLength(pattern) > PATTERN_BYTES_MAX || LOOKAROUND_OR_BACKREFERENCE.test(pattern)) {
-    delete schema.pattern;
-  }
-  if (!FORMATS.includes(String(schema.format))) delete schema.format;
-  delete schema.contentEncoding;
-  const children = [...Object.values(schema.properties ?? {}), ...SUBSCHEMAS.flatMap((keyword) => schema[keyword])];
-  children.forEach(removeUnsupportedChecks);
+function pathOf({ path = [] }: Issue): string[] {
+  return path.map((part) => String(typeof part === "object" ? part.key : part));
 }
 
-export async function parseParameters(task: string, schema: ParameterSchema | undefined, values: unknown) {
-  if (!schema) return {};
-  const result = await schema["~standard"].validate(values ?? {});
-  if (!result.issues) return result.value;
-  const issues = result.issues.map(({ path = [], message }) => {
-    const keys = path.map((part) => String(typeof part === "object" ? part.key : part));
-    return `${["parameters", ...keys].join(".")}: ${message}`;
-  });
-  throw new TypeError(`${task}: ${issues.join("; ")}`);
+/** Converts the strings in whose place the schema expects a `Date`, and returns whether there were any. */
+function restoreDates(values: Values, issues: readonly Issue[], prefix: string[]): boolean {
+  let hasRestored = false;
+  for (const issue of issues) {
+    const path = [...prefix, ...pathOf(issue)];
+    // Only an alternative that fails for nothing but dates can be the intended one.
+    const alternatives = issue.errors?.filter((errors) => errors.every(concernsDates)) ?? [];
+    if (alternatives.some((errors) => restoreDates(values, errors, path))) hasRestored = true;
+    if (issue.expected?.toLowerCase() !== "date") continue;
+    const name = path.pop() ?? "";
+    const parent = path.reduce<Values | undefined>((value, key) => value?.[key] as Values | undefined, values);
+    const text = parent?.[name];
+    if (!parent || typeof text !== "string" || !TIME.test(text)) continue;
+    parent[name] = new Date(text);
+    hasRestored = true;
+  }
+  return hasRestored;
+}
+
+function concernsDates({ expected, errors = [] }: Issue): boolean {
+  return expected === "date" || errors.some((alternative) => alternative.every(concernsDates));
 }

@@ -1,11 +1,27 @@
 // The handle of a declared task: its timers and manual starts.
-import { paginate, unwrap, type Client, type Schemas } from "./client.js";
-import { ApiError } from "./errors.js";
+import { paginate, unwrap, type Schemas } from "./client.js";
+import { ApiError, JobFailedError } from "./errors.js";
 import { rejectUnknown } from "./options.js";
+import type { TaskParameters } from "./parameters.js";
+import { waitForResult, type Cluster, type HasResult } from "./result.js";
 
 const TASK = "/api/scheduled-tasks/by-name/{name}";
 const TIMERS = `${TASK}/timers`;
 const TIMER = `${TASK}/timers/{key}`;
+const RUNS_PER_REQUEST_MAX = 1_000;
+/** Leaves room below the API's 1 MiB for the run that crosses this limit. */
+const RUNS_BYTES_MAX = 768 * 1024;
+const FINAL_CODES = ["limit_reached", "quota_reached", "idempotency_key_reused"];
+
+type RunBody = { parameters: Record<string, unknown> | undefined };
+
+/** Resolves to the new execution. `result()` is on the promise, because an execution has a field of that name. */
+export type Run<Result> = Promise<Schemas["Execution"]> & HasResult<Result>;
+
+export interface StartedJob<Result> extends HasResult<Result> {
+  /** The id of the execution. */
+  readonly id: string;
+}
 
 /** `parameters` may be omitted if all of them have defaults. */
 type WithParameters<Input> = Record<never, never> extends Input ? { parameters?: Input } : { parameters: Input };
@@ -29,14 +45,16 @@ export interface WriteOptions {
 export type CancelResult = { status: "cancelled" } | { status: "fired"; executionId: string } | { status: "unknown" };
 
 /** Methods throw `TypeError` for invalid parameters, and `ApiError` with the code `not_found` before `app.sync()`. */
-export class Task<Input extends object = object> {
+export class Task<Input extends object = object, Result = unknown> {
   /** The name in the cluster: `APP.TASK`. */
   readonly name: string;
+  /** Saves a request per start. It belongs to one cluster, since a test can replace that. */
+  #cached: { cluster: Cluster; id: string } | undefined;
 
   constructor(
-    private readonly app: { readonly client: Client },
+    private readonly cluster: () => Cluster,
     readonly definition: Schemas["TaskDefinition"],
-    private readonly validate: (values: unknown) => Promise<unknown>,
+    private readonly parameters: TaskParameters,
   ) {
     this.name = definition.name;
   }
@@ -50,9 +68,9 @@ export class Task<Input extends object = object> {
     timer: TimerRequest<Input>,
     options: WriteOptions = {},
   ): Promise<Schemas["Timer"] & { replaced: boolean }> {
-    const { key, ...body } = await this.#encode(timer);
+    const { key, ...body } = await this.#encode(timer, options);
     const params = { path: { name: this.name, key }, header: headerOf(options) };
-    const call = this.app.client.PUT(TIMER, { params, body });
+    const call = this.cluster().client.PUT(TIMER, { params, body });
     return { ...(await unwrap(call)), replaced: (await call).response.status === 200 };
   }
 
@@ -61,16 +79,16 @@ export class Task<Input extends object = object> {
     timers: readonly TimerRequest<Input>[],
     options: WriteOptions = {},
   ): Promise<{ created: number; replaced: number }> {
-    const body = await Promise.all(timers.map((timer) => this.#encode(timer)));
+    const body = await Promise.all(timers.map((timer) => this.#encode(timer, options)));
     const params = { path: { name: this.name }, header: headerOf(options) };
-    return unwrap(this.app.client.POST(`${TIMERS}/bulk`, { params, body }));
+    return unwrap(this.cluster().client.POST(`${TIMERS}/bulk`, { params, body }));
   }
 
   /** Cancels a timer, and reports whether that came too late. */
   async cancelTimer(key: string, options: WriteOptions = {}): Promise<CancelResult> {
     const params = { path: { name: this.name, key }, header: headerOf(options) };
     try {
-      await unwrap(this.app.client.DELETE(TIMER, { params }));
+      await unwrap(this.cluster().client.DELETE(TIMER, { params }));
       return { status: "cancelled" };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
@@ -83,37 +101,125 @@ export class Task<Input extends object = object> {
 
   /** Returns a timer, or `undefined` unless it is pending. */
   async getTimer(key: string): Promise<Schemas["Timer"] | undefined> {
-    const call = this.app.client.GET(TIMER, { params: { path: { name: this.name, key } } });
+    const call = this.cluster().client.GET(TIMER, { params: { path: { name: this.name, key } } });
     return (await call).error?.code === "no_such_timer" ? undefined : unwrap(call);
   }
 
   /** Yields the pending timers in time order. */
   timers(): AsyncGenerator<Schemas["Timer"]> {
     const path = { name: this.name };
-    return paginate((cursor) => this.app.client.GET(TIMERS, { params: { path, query: { cursor } } }));
+    return paginate((cursor) => this.cluster().client.GET(TIMERS, { params: { path, query: { cursor } } }));
   }
 
-  /** Starts an execution now, without waiting for it. Its status is `skipped` if the task's `overlap` forbids it. */
-  async run(parameters: Input, options: WriteOptions = {}): Promise<Schemas["Execution"]> {
-    const body = { parameters: await this.#checked(parameters) };
-    const { id } = await unwrap(this.app.client.GET(TASK, { params: { path: { name: this.name } } }));
-    const params = { path: { id }, header: headerOf(options) };
-    return unwrap(this.app.client.POST("/api/scheduled-tasks/{id}/run", { params, body }));
+  /**
+   * Starts an execution now. Its status is `skipped` if the task's `overlap` forbids it.
+   *
+   * @example const { id } = await add.run({ a: 1, b: 2 }); // does not wait for the job
+   * @example const sum = await add.run({ a: 1, b: 2 }).result({ timeout: "30s" });
+   */
+  run(parameters: Input, options: WriteOptions = {}): Run<Result> {
+    const started = this.#runBody(parameters, options).then((body) => this.#runOne(body, options));
+    const result: Run<Result>["result"] = async (waiting) => this.#job((await started).id).result(waiting);
+    return Object.assign(started, { result });
   }
 
-  async #encode({ key, delay, at, maxDelay, parameters, ...rest }: TimerSchedule & { parameters?: unknown }) {
+  /**
+   * Starts one execution for each element, in order. All are validated first, and then sent in atomic requests of up
+   * to 1,000. After an error, earlier requests have taken effect: repeat the call with the same `idempotencyKey`.
+   *
+   * @throws TypeError unless the task's `overlap` is `allow`.
+   */
+  async runMany(parameters: readonly Input[], options: WriteOptions = {}): Promise<StartedJob<Result>[]> {
+    if (this.definition.overlap !== "allow") throw new TypeError(`${this.name}: runMany needs overlap: "allow"`);
+    const key = headerOf(options)["Idempotency-Key"];
+    const keyOf = (suffix: string) => ({ idempotencyKey: key && `${key}:${suffix}` });
+    const bodies: RunBody[] = [];
+    for (const values of parameters) bodies.push(await this.#runBody(values, options));
+    const ids: string[] = [];
+    while (ids.length < bodies.length) {
+      const runs = chunkAt(bodies, ids.length);
+      const started = await this.#runBulk(runs, keyOf(`from-${ids.length}`));
+      ids.push(...(started ?? []));
+      for (const body of started ? [] : runs) {
+        const execution = await this.#runOne(body, keyOf(`${ids.length}`));
+        // An older node skips starts when its queue is full, and still responds with a success.
+        if (execution.status === "skipped") throw new JobFailedError(execution);
+        ids.push(execution.id);
+      }
+    }
+    return ids.map((id) => this.#job(id));
+  }
+
+  #job(id: string): StartedJob<Result> {
+    return { id, result: (options) => waitForResult(this.cluster(), id, options) };
+  }
+
+  async #runBody(parameters: unknown, options: WriteOptions): Promise<RunBody> {
+    return { parameters: await this.parameters.encode(parameters, options.idempotencyKey !== undefined) };
+  }
+
+  #runOne(body: RunBody, options: WriteOptions): Promise<Schemas["Execution"]> {
+    const header = headerOf(options);
+    return this.#withId((id) =>
+      unwrap(this.cluster().client.POST("/api/scheduled-tasks/{id}/run", { params: { path: { id }, header }, body })),
+    );
+  }
+
+  /** Returns `undefined` if the cluster has no bulk start. */
+  async #runBulk(runs: RunBody[], options: WriteOptions): Promise<string[] | undefined> {
+    const header = headerOf(options);
+    try {
+      const { ids } = await this.#withId((id) => {
+        const request = { params: { path: { id }, header }, body: { runs } };
+        return unwrap(this.cluster().client.POST("/api/scheduled-tasks/{id}/runs", request));
+      });
+      return ids;
+    } catch (error) {
+      if (error instanceof ApiError && isBulkUnsupported(error)) return undefined;
+      throw error;
+    }
+  }
+
+  async #withId<Data>(call: (id: string) => Promise<Data>): Promise<Data> {
+    const cluster = this.cluster();
+    if (this.#cached?.cluster === cluster) {
+      try {
+        return await call(this.#cached.id);
+      } catch (error) {
+        // The task may have been deleted and created again, with another id.
+        if (!(error instanceof ApiError && error.status === 404)) throw error;
+      }
+    }
+    const { id } = await unwrap(cluster.client.GET(TASK, { params: { path: { name: this.name } } }));
+    this.#cached = { cluster, id };
+    return call(id);
+  }
+
+  async #encode(timer: TimerSchedule & { parameters?: unknown }, options: WriteOptions) {
+    const { key, delay, at, maxDelay, parameters, ...rest } = timer;
     rejectUnknown(rest);
     if ((delay === undefined) === (at === undefined)) throw new TypeError("give exactly one of delay and at");
     if (at instanceof Date && Number.isNaN(at.getTime())) throw new TypeError("at is an invalid date");
     const time = at instanceof Date ? at.toISOString() : at;
-    return { key, in: delay, at: time, max_delay: maxDelay, parameters: await this.#checked(parameters) };
+    return { key, in: delay, at: time, max_delay: maxDelay, ...(await this.#runBody(parameters, options)) };
   }
+}
 
-  /** Returns the input, not the parsed value: the worker parses it, and a transform must apply only once. */
-  async #checked(parameters: unknown) {
-    await this.validate(parameters);
-    return parameters as Record<string, unknown> | undefined;
+/** Single starts may work with an older node or format, a limited API key, or a very large task. */
+function isBulkUnsupported({ status, code = "", problem }: ApiError): boolean {
+  if (status !== 422) return [403, 404, 405].includes(status);
+  return !FINAL_CODES.includes(code) && !problem.errors?.some(({ pointer }) => pointer.startsWith("/runs"));
+}
+
+function chunkAt(bodies: RunBody[], first: number): RunBody[] {
+  const chunk = [];
+  let bytes = 0;
+  for (const body of bodies.slice(first, first + RUNS_PER_REQUEST_MAX)) {
+    chunk.push(body);
+    bytes += Buffer.byteLength(JSON.stringify(body));
+    if (bytes > RUNS_BYTES_MAX) break;
   }
+  return chunk;
 }
 
 function headerOf({ idempotencyKey, ...rest }: WriteOptions) {

@@ -9,7 +9,7 @@ export const ANY_NODE = "http://escapement.invalid";
 
 const RETRY_DELAY_MS_MIN = 100;
 const RETRY_DELAY_MS_MAX = 2_000;
-const TRANSIENT_STATUSES = new Set([408, 429, 502, 503, 504]);
+export const TRANSIENT_STATUSES = new Set([408, 429, 502, 503, 504]);
 const NOT_EXECUTED = new Set(["no_leader", "busy", "not_ready", "not_member", "too_often"]);
 const NOT_CONNECTED = new Set(["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN", "UND_ERR_CONNECT_TIMEOUT"]);
 

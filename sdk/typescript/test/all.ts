@@ -5,7 +5,9 @@ import { declarationTests } from "./declarations.js";
 import { failoverTests } from "./failover.js";
 import { cluster } from "./harness.js";
 import { processTests } from "./processes.js";
+import { resultTests } from "./results.js";
 import { syncTests } from "./sync.js";
+import { testingTests } from "./testing.js";
 import { timerTests } from "./timers.js";
 import { verificationTests } from "./verification.js";
 import { workerTests } from "./worker.js";
@@ -15,8 +17,10 @@ describe("the SDK", { timeout: 300_000 }, () => {
   describe("with all nodes", { concurrency: true }, () => {
     describe("worker processes", processTests);
     describe("worker", { concurrency: 2 }, workerTests);
+    describe("results", { concurrency: 1 }, resultTests);
     describe("requests", { concurrency: 1 }, () => {
       describe("declarations", declarationTests);
+      describe("testing", testingTests);
       describe("client", clientTests);
       describe("sync", syncTests);
       describe("timers", timerTests);

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { it } from "node:test";
-import { App } from "@escapement/sdk";
+import { App, unwrap } from "@escapement/sdk";
 import { z } from "zod";
-import { MANUAL, noop } from "./harness.js";
+import { ended, MANUAL, noop, startWorker } from "./harness.js";
 
 export function declarationTests() {
   it("one schema gives the types and the validation", async () => {
@@ -44,5 +45,63 @@ export function declarationTests() {
     });
     app.task("a", { ...MANUAL, parameters }, noop);
     assert.deepEqual((await app.sync()).created, ["schemas.a"]);
+  });
+
+  it("the cluster accepts every value that the schema accepts", async () => {
+    const tree = z.object({
+      name: z.string(),
+      get children() {
+        return z.array(tree);
+      },
+    });
+    const address = z.object({ city: z.string().default("Ulm") }).meta({ id: "Address" });
+    const wide = Object.fromEntries(Array.from({ length: 70 }, (_, n) => [`f${n}`, z.int().optional()]));
+    const cases: Record<string, [z.ZodType, unknown]> = {
+      flags: [z.string().regex(/x/i), "X"],
+      units: [z.string().regex(/^..$/), "🌙"],
+      trimmed: [z.string().trim().max(2).describe("Trimmed"), " ab "],
+      coerced: [z.coerce.number(), "7"],
+      preprocessed: [z.preprocess(Number, z.number()), "7"],
+      caught: [z.int().catch(0), "x"],
+      url: [z.url(), "https://example.com/ü b"],
+      fraction: [z.number().multipleOf(0.1), 0.1 + 0.2],
+      union: [z.xor([z.string().regex(/a/i), z.string().regex(/b/i)]), "A"],
+      recursive: [tree, { name: "a", children: [{ name: "b", children: [] }] }],
+      named: [z.array(address).readonly(), [{}]],
+      numeric: [z.record(z.number(), z.int()), { 1: 1 }],
+      wide: [z.object(wide), {}],
+    };
+    const column = <T>(index: 0 | 1) => Object.fromEntries(Object.entries(cases).map(([name, pair]) => [name, pair[index] as T]));
+    const app = new App("loose");
+    const shape = { ...column<z.ZodType>(0), sku: z.string().regex(/^[A-Z]{2}-\d+$/) };
+    const task = app.task("a", { ...MANUAL, parameters: z.object(shape).meta({ id: "Root" }) }, noop);
+    await app.sync();
+    const values = { ...column(1), sku: "AB-1", stripped: true };
+    const { task_id: id } = await task.run(values);
+    const body = { parameters: { ...column(1), sku: "wrong" } };
+    const unchecked = app.client.POST("/api/scheduled-tasks/{id}/run", { params: { path: { id } }, body });
+    await assert.rejects(unwrap(unchecked), /parameters\/sku/);
+  });
+
+  it("dates are restored, and computed defaults are not stored", async (t) => {
+    const app = new App("computed");
+    const parameters = z.object({
+      id: z.uuid().default(() => randomUUID()).describe("An id"),
+      year: z.int().default(() => new Date().getFullYear()),
+      at: z.date().default(new Date(0)),
+      due: z.date().meta({ from: "/scheduled_at" }).optional(),
+      history: z.array(z.union([z.object({ at: z.date() }), z.string()])).default([]),
+    });
+    const seen: z.output<typeof parameters>[] = [];
+    const task = app.task("a", { parameters }, (_, values) => void seen.push(values));
+    const { id, year, at } = task.definition.parameters as Record<string, { default: unknown }>;
+    assert.deepEqual([id?.default, year?.default, at?.default], [{ computed: true }, { computed: true }, new Date(0).toJSON()]);
+    await app.sync();
+    startWorker(t, app);
+    const history = [{ at: new Date(5) }, new Date(5).toJSON()];
+    const filled = await ended(await task.run({ history }));
+    await task.run({}, { idempotencyKey: "left to the worker" }).result();
+    assert.deepEqual([seen[0]?.id, seen[0]?.at, seen[0]?.history], [filled.parameters?.id, new Date(0), history]);
+    assert.deepEqual([new Set(seen.map((values) => values.id)).size, seen[1]?.due instanceof Date], [2, true]);
   });
 }

@@ -80,12 +80,26 @@ export async function serve(
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-/** Forwards POST requests to the cluster, and loses the responses that `isLost` selects. */
-export function lossyProxy(t: TestContext, isLost: (path: string) => boolean): Promise<string> {
-  return serve(t, async ({ url = "", headers }, response, body) => {
-    const reply = await fetch(addresses[0] + url, { method: "POST", headers: headers as Record<string, string>, body });
-    const content = await reply.text();
-    if (isLost(url)) response.destroy();
-    else response.writeHead(reply.status, { "content-type": "application/json" }).end(content);
+async function forward({ url = "", method, headers }: IncomingMessage, body: string) {
+  const reply = await fetch(addresses[0] + url, { method, headers: headers as Record<string, string>, body: body || null });
+  const content = await reply.text();
+  return (response: ServerResponse) => response.writeHead(reply.status, { "content-type": "application/json" }).end(content);
+}
+
+/** Forwards requests to the cluster, and loses the responses that `isLost` selects. */
+export function lossyProxy(t: TestContext, isLost: (path: string, body: string) => boolean): Promise<string> {
+  return serve(t, async (request, response, body) => {
+    const reply = await forward(request, body);
+    if (isLost(request.url ?? "", body)) response.destroy();
+    else reply(response);
+  });
+}
+
+/** Forwards requests to the cluster, but refuses those that the last release does not know. */
+export function olderNode(t: TestContext): Promise<string> {
+  return serve(t, async (request, response, body) => {
+    if (/\/(exchange|runs)$/.test(request.url ?? "")) return response.writeHead(404).end("{}");
+    if (/[?&]wait=|"(interrupted|not_started)"/.test(request.url + body)) return response.writeHead(422).end("{}");
+    return (await forward(request, body))(response);
   });
 }

@@ -63,6 +63,14 @@ export function verificationTests() {
     });
   }
 
+  it("either key of a secret in unpadded Base64 is accepted, among several signatures", () => {
+    const [secret, timestamp] = [`whsec_${btoa("a fake secret").replaceAll("=", "")}`, `${Math.floor(Date.now() / 1_000)}`];
+    for (const key of [secret, "a fake secret"]) {
+      const signature = `v1,other v1,${createHmac("sha256", key).update(`a.${timestamp}.{}`).digest("base64")}`;
+      verifyNotification("{}", { "webhook-id": "a", "webhook-timestamp": timestamp, "webhook-signature": signature }, secret);
+    }
+  });
+
   it("an old notification is rejected", () => {
     const signature = createHmac("sha256", "a secret").update("a.1.{}").digest("base64");
     const headers = new Headers({ "webhook-id": "a", "webhook-timestamp": "1", "webhook-signature": `v1,${signature}` });

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
 import { it } from "node:test";
-import { App, createClient, JobFailure, type Context } from "@escapement/sdk";
+import { App, createClient, JobFailure, PermanentError, unwrap, type Context } from "@escapement/sdk";
 import { JobOutput } from "../src/worker/output.js";
-import { cancel, ended, logs, lossyProxy, MANUAL, noop, read, serve } from "./harness.js";
-import { startWorker, until, untilStopped } from "./harness.js";
+import { cancel, ended, logs, lossyProxy, MANUAL, noop, olderNode, read, serve } from "./harness.js";
+import { addresses, client, startWorker, until, untilStopped } from "./harness.js";
 
 export function workerTests() {
   stoppingTests();
@@ -45,16 +46,53 @@ function stoppingTests() {
     const task = app.task("a", MANUAL, job);
     await app.sync();
     const run = await task.run({});
-    const isolated = new App("moving", { address: await lossyProxy(t, (path) => path.endsWith("heartbeat")) });
+    const isolated = new App("moving", { address: await lossyProxy(t, (_, body) => body.includes("heartbeat")) });
     isolated.task("a", MANUAL, job);
     stopWorker = startWorker(t, isolated, { leaseMs: 2_000, concurrency: 1, graceMs: 60_000 });
     await until(() => reasons.length === 1);
-    stopWorker = startWorker(t, app, { leaseMs: 5_000, concurrency: 1, graceMs: 0 });
+    // The test would time out if the next attempt had to wait for this lease.
+    stopWorker = startWorker(t, app, { leaseMs: 600_000, concurrency: 1, graceMs: 0 });
     await until(() => reasons.length === 2);
     startWorker(t, app);
     assert.equal((await ended(run)).status, "succeeded");
     assert.deepEqual(reasons, ["lease_lost", "shutdown"]);
   });
+
+  it("a job without a handler goes to another worker, even if it runs at most once", async (t) => {
+    const [older, newer] = [new App("rolling"), new App("rolling")];
+    older.task("old", {}, noop);
+    const task = newer.task("new", { delivery: "at_most_once" }, () => "done");
+    await newer.sync();
+    const warnings: string[] = [];
+    const stop = startWorker(t, older, { leaseMs: 600_000, onWarning: (text) => warnings.push(text) });
+    const run = task.run({});
+    await until(() => warnings.join().includes("no handler for rolling.new"));
+    await stop();
+    startWorker(t, newer);
+    assert.equal(await run.result(), "done");
+  });
+
+  for (const [node, expected] of Object.entries({ current: 0, older: 1 })) {
+    it(`a job that arrives during a shutdown runs ${expected} times with a node that is ${node}`, async (t) => {
+      let calls = 0;
+      const [deployer, arrived] = [new App(`late-${node}`), new EventEmitter()];
+      const task = deployer.task("a", {}, noop);
+      await deployer.sync();
+      const upstream = node === "older" ? await olderNode(t) : addresses[0];
+      const address = await serve(t, async ({ url = "", headers }, response, body) => {
+        if (url.endsWith("/lease")) arrived.emit("poll");
+        const reply = await fetch(upstream + url, { method: "POST", headers: headers as Record<string, string>, body });
+        response.writeHead(reply.status, { "content-type": "application/json" }).end(await reply.text());
+      });
+      const app = new App(deployer.name, { address });
+      app.task("a", {}, () => ++calls);
+      const stop = startWorker(t, app, { pollMs: 30_000, graceMs: 30_000 });
+      await once(arrived, "poll");
+      const [, run] = await Promise.all([stop(), task.run({})]);
+      assert.equal(calls, expected);
+      assert.notEqual((await read(run)).status, "running");
+    });
+  }
 
   it("a refused token ends the worker", async () => {
     const app = new App("refused", { token: "wrong" });
@@ -73,8 +111,9 @@ function reportingTests() {
     });
     const lines = Array.from({ length: 1_100 }, (_, n) => `${n}`);
     const wordy = app.task("wordy", MANUAL, (ctx) => ctx.log(lines.join("\n")));
-    const huge = app.task("huge", MANUAL, () => "x".repeat(20_000));
-    const bigint = app.task("bigint", MANUAL, () => 1n);
+    const huge = app.task("huge", { retry: 2 }, () => "x".repeat(20_000));
+    const bigint = app.task("bigint", { retry: 2 }, () => 1n);
+    const permanent = app.task("permanent", { retry: 2 }, () => Promise.reject(new PermanentError("no such order")));
     const traced = app.task("traced", MANUAL, async (ctx) => {
       assert.equal((await createClient({ address: echo }).GET("/api/pools")).data, ctx.traceparent);
       return ctx.traceparent;
@@ -83,8 +122,11 @@ function reportingTests() {
     startWorker(t, app);
     const retried = await ended(await flaky.run({}));
     assert.deepEqual([retried.result, retried.attempts[0]?.failure?.code], [[4], 503]);
-    assert.match(`${(await ended(await huge.run({}))).error}`, /at most 16384 bytes/);
-    assert.match(`${(await ended(await bigint.run({}))).error}`, /not JSON/);
+    for (const [task, error] of [[huge, /at most 16384 bytes/], [bigint, /not JSON/], [permanent, /no such order/]] as const) {
+      const execution = await ended(await task.run({}));
+      assert.deepEqual([execution.status, execution.attempt], ["failed", 1]);
+      assert.match(`${execution.error}`, error);
+    }
     assert.match(`${(await ended(await traced.run({}))).result}`, /^00-\w{32}-\w{16}-/);
     assert.deepEqual(await logs(await ended(await wordy.run({}))), lines.map((line) => `stdout ${line}`));
   });
@@ -95,7 +137,8 @@ function reportingTests() {
     await deployer.sync();
     const runs = [await task.run({}), await task.run({})];
     const seen = new Set<string>();
-    const app = new App("lossy", { address: await lossyProxy(t, (path) => seen.size < seen.add(path).size) });
+    const isFirst = (path: string, body: string) => seen.size < seen.add(path.endsWith("lease") ? path : body).size;
+    const app = new App("lossy", { address: await lossyProxy(t, isFirst) });
     app.task("a", MANUAL, async (ctx) => {
       ctx.log("once");
       return (await Promise.all(runs.map(read))).filter((run) => run.status === "running").length;
@@ -107,6 +150,29 @@ function reportingTests() {
       assert.deepEqual([attempt, result, await logs(run)], [1, 1, ["stdout once"]]);
     }
     assert.doesNotMatch(warnings.join(), /rejected/);
+  });
+
+  it("jobs share requests, within the concurrency, and a malformed result affects no other", async (t) => {
+    const deployer = new App("batching");
+    const task = deployer.task("a", {}, noop);
+    await deployer.sync();
+    const jobs = await task.runMany(Array.from({ length: 200 }, () => ({})));
+    let [requests, started, running, peak] = [0, 0, 0, 0];
+    const app = new App("batching", { address: await lossyProxy(t, () => ++requests < 0) });
+    app.task("a", {}, async () => {
+      peak = Math.max(peak, ++running);
+      await new Promise(setImmediate);
+      running -= 1;
+      // The cluster may reject a whole request for a lone surrogate.
+      return ++started === 200 ? "\ud800" : started;
+    });
+    const stop = startWorker(t, app, { concurrency: 20 });
+    await until(() => started === jobs.length);
+    await stop();
+    const query = { task_id: (await read(jobs[0] ?? { id: "" })).task_id, status: "succeeded", limit: 200 } as const;
+    const { items } = await unwrap(client.GET("/api/executions", { params: { query } }));
+    assert.ok(items.length >= 199 && started === 200, `${items.length} of ${started} jobs succeeded`);
+    assert.ok(peak <= 20 && requests < 150, `${peak} jobs at once, and ${requests} requests`);
   });
 
   it("long output keeps its start and its end", () => {

@@ -1,14 +1,16 @@
 // Holds the lease of one attempt, and completes it.
 //
-// A job that fails after a timeout, a lost lease or a shutdown is not reported. The cluster ends such an attempt
-// itself, and so an interruption uses up none of the task's retries.
-import { randomUUID } from "node:crypto";
-import { unwrap, type Client, type Schemas } from "../client.js";
-import type { StopReason } from "../errors.js";
+// A job that fails after a timeout or a lost lease is not reported, and one that fails after a shutdown is reported as
+// interrupted. An interruption therefore uses up none of the task's retries.
+//
+// Most jobs end before their first heartbeat and write nothing, so an attempt starts with nothing but two timers.
+import type { Schemas } from "../client.js";
+import type { ApiError, StopReason } from "../errors.js";
+import type { Exchange } from "./exchange.js";
 import { ERROR_BYTES_MAX } from "./job.js";
 import { STOP_REASONS, type FromLeaseThread, type Report } from "./messages.js";
 import { truncate } from "./output.js";
-import { isPermanent, pause, RETRY_DELAY_MS } from "./retry.js";
+import { isPermanent, pause, RETRY_DELAY_MS, retryDelay } from "./retry.js";
 import { Uploads } from "./uploads.js";
 
 /** Bounds how long a cancellation takes to arrive. */
@@ -16,28 +18,32 @@ const HEARTBEAT_INTERVAL_MS_MAX = 5_000;
 const INVALID_REPORT_STATUSES = [400, 413, 422];
 
 interface Environment {
-  heartbeats: Client;
-  reports: Client;
+  exchange: Exchange;
   leaseMs: number;
   post: (message: FromLeaseThread) => void;
 }
 
 export class Attempt {
-  readonly stopFlag = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  readonly uploads: Uploads;
-  readonly #released = new AbortController();
+  #uploads: Uploads | undefined;
   #reason: StopReason | undefined;
+  #reasonAtExpiry: StopReason = "lease_lost";
   #isJobRunning = true;
+  #isReleased = false;
+  #heartbeat: NodeJS.Timeout | undefined;
   #expiry: NodeJS.Timeout | undefined;
   #expiresAt = 0;
 
   constructor(
     private readonly job: number,
     private readonly execution: Schemas["Leased"],
+    private readonly stopFlag: Int32Array,
     private readonly environment: Environment,
   ) {
-    this.uploads = new Uploads(environment.reports, execution, (text) => this.#warn(text));
-    void this.#keepAlive();
+    this.#extend(performance.now(), execution.lease_ms);
+  }
+
+  get uploads(): Uploads {
+    return (this.#uploads ??= new Uploads(this.environment.exchange, this.execution, (text) => this.#warn(text)));
   }
 
   stop(reason: StopReason): void {
@@ -48,79 +54,106 @@ export class Attempt {
     if (reason !== "cancelled") this.#warn(`stopping the job: ${reason}`);
   }
 
-  async finish(report: Report): Promise<void> {
+  /** Returns a job that was not passed to the application's thread. False means that the node does not support it. */
+  async handBack(): Promise<boolean> {
+    if (isInvalid(await this.#complete({ outcome: "not_started" }))) return false;
+    this.#clearTimers();
+    return true;
+  }
+
+  async finish(jobReport: Report): Promise<void> {
     this.#isJobRunning = false;
     // The result matters more than the output, so it keeps half of the remaining time.
-    await this.uploads.close((this.#expiresAt - performance.now()) / 2);
-    if (report.outcome === "succeeded" || !this.#reason || this.#reason === "cancelled") {
-      const rejection = await this.#complete(report);
-      if (rejection && INVALID_REPORT_STATUSES.includes(rejection.status)) {
-        const error = truncate(`the job's report was rejected: ${rejection.message}`, ERROR_BYTES_MAX);
-        await this.#complete({ outcome: "failed", error });
-      }
+    if (this.#uploads) await this.#uploads.close((this.#expiresAt - performance.now()) / 2);
+    const report = this.#reportOf(jobReport);
+    const rejection = report && (await this.#complete(report));
+    if (report && rejection) await this.#recover(report, rejection);
+    this.#clearTimers();
+  }
+
+  #reportOf(report: Report): Report | undefined {
+    if (report.outcome === "succeeded" || !this.#reason) return report;
+    if (this.#reason === "shutdown") return report.outcome === "failed" ? { outcome: "interrupted" } : report;
+    if (this.#reason !== "cancelled") return undefined;
+    return report.outcome === "failed" ? report : { outcome: "failed", error: "cancelled before it started" };
+  }
+
+  async #recover({ outcome }: Report, rejection: ApiError): Promise<void> {
+    if (outcome === "interrupted" || outcome === "not_started") {
+      return this.#warn(`cannot hand the job back, so it waits for its lease to expire: ${rejection.message}`);
     }
-    this.#released.abort();
+    this.#warn(`the result was rejected: ${rejection.message}`);
+    if (!isInvalid(rejection)) return;
+    const error = truncate(`the job's report was rejected: ${rejection.message}`, ERROR_BYTES_MAX);
+    // A retry would repeat work that was done.
+    const failure = outcome === "succeeded" ? ({ class: "permanent" } as const) : undefined;
+    await this.#complete({ outcome: "failed", error, failure });
   }
 
   /** Retries beyond the local end of the lease: a new leader renews it, and the cluster rejects a stale report. */
-  async #complete(report: Report) {
-    const { id, lease_token, traceparent } = this.execution;
-    const params = { path: { id }, header: { "Idempotency-Key": randomUUID() } };
-    const request = { params, headers: { traceparent }, body: { ...report, lease_token } };
+  async #complete(report: Report): Promise<ApiError | undefined> {
+    const { exchange } = this.environment;
+    const failuresBefore = exchange.nodes.failures;
     for (let failures = 0; ; failures++) {
       try {
-        await unwrap(this.environment.reports.POST("/api/executions/{id}/complete", request));
+        await exchange.complete(this.execution, report);
         return undefined;
       } catch (error) {
+        if (isPermanent(error) && isInvalid(error) && report.failure?.class === "permanent") {
+          this.#warn(`cannot report a permanent failure, so the job may be retried: ${error.message}`);
+          return this.#complete({ ...report, failure: undefined });
+        }
         if (isPermanent(error)) {
-          this.#warn(`the result was rejected: ${error.message}`);
-          return error;
+          // A completion that is repeated after a lost response finds the attempt ended.
+          const mayBeRepeated = failures > 0 || exchange.nodes.failures > failuresBefore;
+          return error.status === 409 && mayBeRepeated ? undefined : error;
         }
         if (failures === 0) this.#warn(`cannot report the result, retrying: ${String(error)}`);
-        await pause(Math.min(RETRY_DELAY_MS * 2 ** failures, HEARTBEAT_INTERVAL_MS_MAX));
+        await pause(retryDelay(failures));
       }
     }
   }
 
-  async #keepAlive(): Promise<void> {
-    const { heartbeats, leaseMs } = this.environment;
-    const { id, lease_token, lease_ms } = this.execution;
-    const { signal } = this.#released;
-    const request = { params: { path: { id } }, body: { lease_token } };
-    const interval = Math.min(leaseMs / 6, HEARTBEAT_INTERVAL_MS_MAX);
-    let reasonAtExpiry = this.#extend(performance.now(), lease_ms);
-    await pause(interval, signal);
-    while (!signal.aborted) {
-      const sentAt = performance.now();
-      try {
-        const extension = await unwrap(heartbeats.POST("/api/executions/{id}/heartbeat", request));
-        reasonAtExpiry = this.#extend(sentAt, extension.lease_ms);
-        if (extension.cancel) this.stop("cancelled");
-        await pause(interval, signal);
-      } catch (error) {
-        if (isPermanent(error)) this.#release(reasonAtExpiry);
-        await pause(RETRY_DELAY_MS, signal);
-      }
+  async #sendHeartbeat(): Promise<void> {
+    const sentAt = performance.now();
+    try {
+      const extension = await this.environment.exchange.heartbeat(this.execution);
+      if (this.#isReleased) return;
+      this.#extend(sentAt, extension.lease_ms);
+      if (extension.cancel) this.stop("cancelled");
+    } catch (error) {
+      if (isPermanent(error)) this.#expire();
+      if (!this.#isReleased) this.#heartbeat = setTimeout(() => void this.#sendHeartbeat(), RETRY_DELAY_MS);
     }
-    clearTimeout(this.#expiry);
   }
 
-  #extend(from: number, grantedMs: number): StopReason {
+  #extend(from: number, grantedMs: number): void {
+    const { leaseMs } = this.environment;
     // The cluster grants less than the requested lease only when the task's timeout comes first.
-    const reason = grantedMs < this.environment.leaseMs ? "timeout" : "lease_lost";
+    this.#reasonAtExpiry = grantedMs < leaseMs ? "timeout" : "lease_lost";
     this.#expiresAt = from + grantedMs;
     clearTimeout(this.#expiry);
-    this.#expiry = setTimeout(() => this.#release(reason), Math.max(0, this.#expiresAt - performance.now()));
-    return reason;
+    this.#expiry = setTimeout(() => this.#expire(), Math.max(0, Math.ceil(this.#expiresAt - performance.now())));
+    this.#heartbeat = setTimeout(() => void this.#sendHeartbeat(), Math.min(leaseMs / 6, HEARTBEAT_INTERVAL_MS_MAX));
   }
 
-  #release(reason: StopReason): void {
-    this.stop(reason);
-    this.#released.abort();
+  #expire(): void {
+    this.stop(this.#reasonAtExpiry);
+    this.#clearTimers();
+  }
+
+  #clearTimers(): void {
+    this.#isReleased = true;
+    clearTimeout(this.#heartbeat);
+    clearTimeout(this.#expiry);
   }
 
   #warn(text: string): void {
     const { task_name, id } = this.execution;
     this.environment.post({ type: "warning", text: `${task_name}, execution ${id}: ${text}` });
   }
+}
+
+function isInvalid(rejection: ApiError | undefined): boolean {
+  return rejection !== undefined && INVALID_REPORT_STATUSES.includes(rejection.status);
 }

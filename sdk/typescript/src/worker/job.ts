@@ -1,9 +1,8 @@
 // Runs one handler on the application's thread.
 import { format, inspect } from "node:util";
-import type { Schemas } from "../client.js";
-import { JobFailure, JobStopped } from "../errors.js";
+import { JobFailure, JobStopped, PermanentError } from "../errors.js";
 import { currentJob } from "./capture.js";
-import { STOP_REASONS, type FromLeaseThread, type Report, type ToLeaseThread } from "./messages.js";
+import { STOP_REASONS, type Assignment, type Progress, type Report, type ToLeaseThread } from "./messages.js";
 import { JobOutput, truncate } from "./output.js";
 
 export const ERROR_BYTES_MAX = 4 * 1024;
@@ -38,16 +37,23 @@ export interface Context {
 export type Handler = (ctx: Context, parameters: unknown) => unknown;
 
 export class Job {
-  readonly #controller = new AbortController();
+  /** Created on first use, because it costs more than an empty job. */
+  #lazyController: AbortController | undefined;
 
   constructor(
-    private readonly start: Extract<FromLeaseThread, { type: "start" }>,
+    private readonly assignment: Assignment,
+    private readonly stopFlags: Int32Array,
     private readonly post: (message: ToLeaseThread) => void,
+    private readonly warn: (text: string) => void,
   ) {}
+
+  get #controller(): AbortController {
+    return (this.#lazyController ??= new AbortController());
+  }
 
   /** Aborts the job's signal if the lease thread has set the stop flag. */
   checkStopFlag(): void {
-    const reason = STOP_REASONS[Atomics.load(this.start.stopFlag, 0)];
+    const reason = STOP_REASONS[Atomics.load(this.stopFlags, this.assignment.flag)];
     if (reason) this.#controller.abort(new JobStopped(reason));
   }
 
@@ -56,48 +62,58 @@ export class Job {
     this.#controller.abort(new JobStopped("lease_lost"));
   }
 
-  async run(handler: Handler, captureOutput: boolean): Promise<void> {
-    const { job, execution } = this.start;
+  async run(handler: Handler | undefined, captureOutput: boolean): Promise<void> {
+    const { job, taskName, traceparent, parameters } = this.assignment;
+    if (!handler) this.warn(`this worker has no handler for ${taskName}, and hands its job back`);
+    // The attempt may have ended while another job blocked the event loop.
+    this.checkStopFlag();
+    if (!handler || this.#lazyController?.signal.aborted) {
+      return this.post({ type: "finish", job, report: { outcome: "not_started" } });
+    }
     const output = new JobOutput((line) => this.post({ type: "line", job, line }));
-    const ctx = this.#context(execution, output);
-    const scope = { traceparent: execution.traceparent, output: captureOutput ? output : undefined };
+    const scope = { traceparent, output: captureOutput ? output : undefined };
     let report: Report;
     try {
-      // The attempt may have ended while another job blocked the event loop.
-      ctx.throwIfStopped();
-      report = { outcome: "succeeded", result: await currentJob.run(scope, handler, ctx, execution.parameters) };
+      report = { outcome: "succeeded", result: await currentJob.run(scope, handler, this.#context(output), parameters) };
     } catch (error) {
       output.write("stderr", `${inspect(error)}\n`);
       report = failureOf(error);
     }
     output.close();
+    // Not batched, because the next job may block the event loop.
     this.post({ type: "finish", job, report: asJson(report) });
   }
 
-  #context(execution: Schemas["Leased"], output: JobOutput): Context {
-    const { signal } = this.#controller;
+  #context(output: JobOutput): Context {
+    const { assignment } = this;
+    const getSignal = () => this.#controller.signal;
     return {
-      executionId: execution.id,
-      taskName: execution.task_name ?? execution.task_id,
-      attempt: execution.attempt,
-      fencingToken: Number(execution.lease_token),
-      scheduledAt: new Date(execution.scheduled_at),
-      timerKey: execution.timer_key ?? null,
-      retryItems: execution.retry_items,
-      traceparent: execution.traceparent,
-      signal,
+      executionId: assignment.id,
+      taskName: assignment.taskName,
+      attempt: assignment.attempt,
+      fencingToken: Number(assignment.lease_token),
+      scheduledAt: new Date(assignment.scheduled_at),
+      timerKey: assignment.timer_key ?? null,
+      retryItems: assignment.retry_items,
+      traceparent: assignment.traceparent,
+      get signal() {
+        return getSignal();
+      },
       throwIfStopped: () => {
         this.checkStopFlag();
-        signal.throwIfAborted();
+        this.#lazyController?.signal.throwIfAborted();
       },
       log: (...values) => output.write("stdout", `${format(...values)}\n`),
       progress: (percent, message) => {
-        if (!(percent >= 0 && percent <= 100)) throw new RangeError(`percent must be from 0 to 100, got ${percent}`);
-        const progress = { percent: Math.floor(percent), message: message && truncate(message, PROGRESS_BYTES_MAX) };
-        this.post({ type: "progress", job: this.start.job, progress });
+        this.post({ type: "progress", job: assignment.job, progress: progressOf(percent, message) });
       },
     };
   }
+}
+
+export function progressOf(percent: number, message: string | undefined): Progress {
+  if (!(percent >= 0 && percent <= 100)) throw new RangeError(`percent must be from 0 to 100, got ${percent}`);
+  return { percent: Math.floor(percent), message: message && truncate(message, PROGRESS_BYTES_MAX) };
 }
 
 function failureOf(error: unknown): Report {
@@ -111,6 +127,8 @@ function asJson(report: Report): Report {
   try {
     return JSON.parse(JSON.stringify(report)) as Report;
   } catch (error) {
-    return failureOf(new Error(`the job's result is not JSON: ${String(error)}`));
+    const text = `the job's result is not JSON: ${String(error)}`;
+    // A retry would repeat work that was done.
+    return failureOf(report.outcome === "succeeded" ? new PermanentError(text) : new Error(text));
   }
 }

@@ -29,6 +29,15 @@ export const STOP_REASONS: readonly (StopReason | undefined)[] = [
   "shutdown",
 ];
 
+export type Assignment = ReturnType<typeof assignmentOf>;
+
+/** The fields that a job needs, since copying between threads is costly. `flag` is its index in `stopFlags`. */
+export function assignmentOf(job: number, flag: number, execution: Schemas["Leased"]) {
+  const { id, attempt, lease_token, scheduled_at, timer_key, retry_items, traceparent, parameters } = execution;
+  const taskName = execution.task_name ?? execution.task_id;
+  return { job, flag, id, taskName, attempt, lease_token, scheduled_at, timer_key, retry_items, traceparent, parameters };
+}
+
 /** `job` is a local number, because a worker can hold two attempts of one execution. */
 export type ToLeaseThread =
   | { type: "line"; job: number; line: Line }
@@ -38,7 +47,7 @@ export type ToLeaseThread =
   | { type: "interrupt" };
 
 export type FromLeaseThread =
-  | { type: "start"; job: number; execution: Schemas["Leased"]; stopFlag: Int32Array }
+  | { type: "start"; assignments: Assignment[]; stopFlags: Int32Array }
   | { type: "stop"; job: number }
   | { type: "warning"; text: string }
   | { type: "refused"; status: number; problem: Partial<Schemas["Problem"]> }

@@ -1,7 +1,8 @@
 // Sends the output and the progress of one attempt.
 //
 // Output is stored only on the node that receives it, so all lines are kept, to send again after a failover.
-import { unwrap, type Client, type Schemas } from "../client.js";
+import type { Schemas } from "../client.js";
+import type { Exchange } from "./exchange.js";
 import type { Line, Progress } from "./messages.js";
 import { isPermanent, pause, RETRY_DELAY_MS } from "./retry.js";
 
@@ -15,18 +16,19 @@ const BATCH_BYTES_MAX = 512 * 1024;
 export class Uploads {
   readonly #lines: Line[] = [];
   readonly #closing = new AbortController();
-  readonly #abandoned = new AbortController();
-  readonly #done: Promise<unknown>;
+  readonly #periodic: Promise<unknown>;
+  readonly #refused = new Set<string>();
+  #isAbandoned = false;
   #stored = 0;
   #progress: Progress | undefined;
 
   constructor(
-    private readonly client: Client,
+    private readonly exchange: Exchange,
     private readonly execution: Schemas["Leased"],
     private readonly warn: (text: string) => void,
   ) {
-    this.#done = Promise.all([
-      this.#repeat("output", (isLast) => this.#sendLines(isLast)),
+    this.#periodic = Promise.all([
+      this.#repeat("output", () => this.#sendLines(false)),
       this.#repeat("progress", () => this.#sendProgress()),
     ]);
   }
@@ -41,21 +43,39 @@ export class Uploads {
 
   /** Sends the rest, or gives up after about `timeoutMs`. */
   async close(timeoutMs: number): Promise<void> {
-    const timer = setTimeout(() => this.#abandoned.abort(), Math.min(Math.max(timeoutMs, CLOSE_MS_MIN), CLOSE_MS_MAX));
     this.#closing.abort();
-    await this.#done;
+    const rest = this.#periodic.then(() =>
+      Promise.all([
+        this.#retry("output", () => this.#sendLines(true)),
+        this.#retry("progress", () => this.#sendProgress()),
+      ]),
+    );
+    let timer: NodeJS.Timeout | undefined;
+    const timeout = new Promise<false>((resolve) => {
+      timer = setTimeout(resolve, Math.min(Math.max(timeoutMs, CLOSE_MS_MIN), CLOSE_MS_MAX), false);
+    });
+    if (!(await Promise.race([rest, timeout]))) {
+      this.#isAbandoned = true;
+      this.warn("some output or progress was not stored: no node accepted it in time");
+    }
     clearTimeout(timer);
   }
 
-  async #repeat(subject: string, send: (isLast: boolean) => Promise<void>): Promise<void> {
+  async #repeat(subject: string, send: () => Promise<void>): Promise<void> {
     for (;;) {
       await pause(UPLOAD_INTERVAL_MS, this.#closing.signal);
-      const isLast = this.#closing.signal.aborted;
+      if (this.#closing.signal.aborted) return;
+      await this.#retry(subject, send);
+    }
+  }
+
+  async #retry(subject: string, send: () => Promise<void>): Promise<void> {
+    while (!this.#isAbandoned && !this.#refused.has(subject)) {
       try {
-        await send(isLast);
-        if (isLast) return;
+        return await send();
       } catch (error) {
-        if (isPermanent(error) || this.#abandoned.signal.aborted) {
+        if (isPermanent(error)) {
+          this.#refused.add(subject);
           return this.warn(`some ${subject} was not stored: ${String(error)}`);
         }
         await pause(RETRY_DELAY_MS);
@@ -64,15 +84,12 @@ export class Uploads {
   }
 
   async #sendLines(isLast: boolean): Promise<void> {
-    const { id, lease_token } = this.execution;
     // Repeating the last line reveals whether the current node has the earlier ones.
     if (isLast && this.#stored > 0 && this.#stored === this.#lines.length) this.#stored -= 1;
     const end = this.#lines.length;
-    while (this.#stored < end) {
+    while (this.#stored < end && !this.#isAbandoned) {
       const from = this.#stored;
-      const body = { lease_token, from, lines: this.#batch(from) };
-      const request = { params: { path: { id } }, body, signal: this.#abandoned.signal };
-      this.#stored = (await unwrap(this.client.POST("/api/executions/{id}/output", request))).stored;
+      this.#stored = await this.exchange.output(this.execution, from, this.#batch(from));
       if (this.#stored === from) throw new Error("the node stored no lines");
     }
   }
@@ -91,9 +108,7 @@ export class Uploads {
   async #sendProgress(): Promise<void> {
     const progress = this.#progress;
     if (!progress) return;
-    const { id, lease_token } = this.execution;
-    const request = { params: { path: { id } }, body: { ...progress, lease_token }, signal: this.#abandoned.signal };
-    await unwrap(this.client.POST("/api/executions/{id}/progress", request));
+    await this.exchange.progress(this.execution, progress);
     if (this.#progress === progress) this.#progress = undefined;
   }
 }

@@ -32,7 +32,12 @@ export interface WorkOptions {
   onWarning?: (text: string) => void;
 }
 
-export async function work(connection: Connection, queue: string, handler: Handler, options: WorkOptions) {
+export async function work(
+  connection: Connection,
+  queue: string,
+  tasks: ReadonlyMap<string, { handler: Handler }>,
+  options: WorkOptions,
+) {
   const {
     concurrency = 10,
     name = `${hostname()}-${process.pid}`,
@@ -78,11 +83,17 @@ export async function work(connection: Connection, queue: string, handler: Handl
 
   thread.on("message", (message: FromLeaseThread) => {
     switch (message.type) {
-      case "start": {
-        const job = new Job(message, post);
-        jobs.set(message.job, job);
-        return void job.run(handler, captureOutput).finally(() => jobs.delete(message.job));
-      }
+      case "start":
+        for (const assignment of message.assignments) {
+          const job = new Job(assignment, message.stopFlags, post, onWarning);
+          jobs.set(assignment.job, job);
+          // Each job gets its own turn of the event loop, so that it can report before the next one blocks.
+          setImmediate(async () => {
+            await job.run(tasks.get(assignment.taskName)?.handler, captureOutput);
+            jobs.delete(assignment.job);
+          });
+        }
+        return;
       case "stop":
         return jobs.get(message.job)?.checkStopFlag();
       case "warning":

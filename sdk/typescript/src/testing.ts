@@ -1,0 +1,287 @@
+// Tests without a server: `@escapement/sdk/testing`.
+import { randomUUID } from "node:crypto";
+import { format } from "node:util";
+import { INTERNALS, type App } from "./app.js";
+import { connect, type Schemas } from "./client.js";
+import { JobStopped, type StopReason } from "./errors.js";
+import { durationMs } from "./options.js";
+import type { Task } from "./task.js";
+import { progressOf, type Context } from "./worker/job.js";
+import type { Progress } from "./worker/messages.js";
+
+/** Ends `runDue()` if jobs keep starting each other. */
+const JOBS_PER_INSTANT_MAX = 100_000;
+const ROUTE = /^\/api\/(?:scheduled-tasks(?:\/by-name)?|(executions))\/([^/]+)(?:\/(runs?|timers)(?:\/([^/]+))?)?$/;
+
+type Values = Record<string, unknown>;
+type Named = { readonly name: string };
+type TimerBody = { key: string; in?: string; at?: string; max_delay?: string; parameters?: Values };
+
+export type ContextFields = Partial<Omit<Context, "signal" | "throwIfStopped" | "log" | "progress">>;
+
+export interface TestContext extends Context {
+  /** The text of each call of `log`. */
+  readonly logs: string[];
+  readonly progressReports: Progress[];
+  /** Aborts `signal`. Default: `cancelled`. */
+  stop(reason?: StopReason): void;
+}
+
+/** Creates a context that records what a handler reports. */
+export function testContext(fields: ContextFields = {}): TestContext {
+  const controller = new AbortController();
+  const ctx: TestContext = {
+    executionId: randomUUID(),
+    taskName: "test",
+    attempt: 1,
+    fencingToken: 1,
+    scheduledAt: new Date(),
+    timerKey: null,
+    retryItems: null,
+    traceparent: `00-${randomUUID().replaceAll("-", "")}-0000000000000001-00`,
+    ...fields,
+    signal: controller.signal,
+    logs: [],
+    progressReports: [],
+    throwIfStopped: () => controller.signal.throwIfAborted(),
+    log: (...values) => void ctx.logs.push(format(...values)),
+    progress: (percent, message) => void ctx.progressReports.push(progressOf(percent, message)),
+    stop: (reason = "cancelled") => controller.abort(new JobStopped(reason)),
+  };
+  return ctx;
+}
+
+/** A job that was started by `run`, `runMany` or a timer. `parameters` and `result` are JSON. */
+export interface TestJob {
+  readonly id: string;
+  readonly taskName: string;
+  readonly parameters: Values;
+  readonly ctx: TestContext;
+  status: "queued" | "running" | "succeeded" | "failed";
+  result: unknown;
+  /** The handler's exception. */
+  error?: unknown;
+}
+
+export interface TestTimer {
+  readonly key: string;
+  readonly taskName: string;
+  readonly at: Date;
+  readonly parameters: Values;
+}
+
+type PendingTimer = TestTimer & { executionId: string; firstSetAt: Date };
+
+/**
+ * Keeps an app's jobs and timers in memory until `close()`. Each job has one attempt, and no limits apply.
+ *
+ * @example
+ * const cluster = new TestCluster(app);
+ * await placeOrder(7);
+ * assert.deepEqual(cluster.timers(remind).map((timer) => timer.key), ["order-7"]);
+ * await cluster.advance("30m");
+ */
+export class TestCluster {
+  readonly #app: App;
+  readonly #jobs = new Map<string, TestJob>();
+  readonly #timers = new Map<string, PendingTimer>();
+  readonly #responses = new Map<string, Response>();
+  #now: number;
+
+  constructor(app: App, { now = new Date() }: { now?: Date } = {}) {
+    this.#app = app;
+    this.#now = now.getTime();
+    const connection = { addresses: [], token: "test", timeoutMs: 1_000, retryMs: 0 };
+    const client = connect(connection, { fetch: (request) => this.#respondOnce(request) });
+    app[INTERNALS].substitute = { client, timeoutMs: connection.timeoutMs };
+  }
+
+  /** The cluster's clock. Only `advance` moves it, and `Date` is not affected. */
+  get now(): Date {
+    return new Date(this.#now);
+  }
+
+  /** All jobs, or those of one task, in the order of their starts. */
+  jobs(task?: Named): TestJob[] {
+    return [...this.#jobs.values()].filter((job) => !task || job.taskName === task.name);
+  }
+
+  /** All pending timers, or those of one task, in time order. */
+  timers(task?: Named): TestTimer[] {
+    return this.#pending(task?.name).map(({ key, taskName, at, parameters }) => ({ key, taskName, at, parameters }));
+  }
+
+  /** Calls a handler as a worker would, with values that went through JSON, and returns its return value. */
+  async call<Input extends object, Result>(
+    task: Task<Input, Result>,
+    parameters: Input,
+    ctx: Context = testContext({ taskName: task.name, scheduledAt: this.now }),
+  ): Promise<Result> {
+    const values = await this.#declared(task.name).parameters.encode(parameters, false);
+    return (await this.#invoke(task.name, ctx, throughJson(values ?? {}) as Values)) as Result;
+  }
+
+  /** Runs the queued jobs and due timers, and those that they start. Rejects with the first exception of a handler. */
+  async runDue(): Promise<void> {
+    for (let count = 0; count < JOBS_PER_INSTANT_MAX; ) {
+      for (const timer of this.#pending()) {
+        if (timer.at.getTime() > this.#now) break;
+        this.#timers.delete(`${timer.taskName}/${timer.key}`);
+        this.#start(timer.taskName, timer.parameters, timer);
+      }
+      const queued = this.jobs().filter((job) => job.status === "queued");
+      if (queued.length === 0) return;
+      for (const job of queued) {
+        // An earlier job may have run this one, by waiting for its result.
+        if (job.status !== "queued") continue;
+        if (!(await this.#run(job))) throw job.error;
+      }
+      // Each round reads all jobs, so rounds count for more.
+      count += Math.max(queued.length, 100);
+    }
+    throw new Error("jobs keep starting each other without a delay");
+  }
+
+  /** Moves the clock by a duration such as `30m`, or by milliseconds, and calls `runDue()` at each timer on the way. */
+  async advance(duration: string | number): Promise<void> {
+    const end = this.#now + durationMs("duration", duration);
+    await this.runDue();
+    while (this.#now < end) {
+      this.#now = Math.min(this.#pending()[0]?.at.getTime() ?? end, end);
+      await this.runDue();
+    }
+  }
+
+  /** Connects the app to its real cluster again. */
+  close(): void {
+    this.#app[INTERNALS].substitute = undefined;
+  }
+
+  #declared(taskName: string) {
+    const declared = this.#app[INTERNALS].tasks.get(taskName);
+    if (!declared) throw new TypeError(`${taskName} is not a task of ${this.#app.name}`);
+    return declared;
+  }
+
+  #pending(taskName?: string): PendingTimer[] {
+    const timers = [...this.#timers.values()].filter((timer) => !taskName || timer.taskName === taskName);
+    return timers.toSorted((a, b) => a.at.getTime() - b.at.getTime());
+  }
+
+  #start(taskName: string, parameters: Values = {}, timer?: PendingTimer): TestJob {
+    const id = timer?.executionId ?? randomUUID();
+    const scheduledAt = timer?.at ?? this.now;
+    const ctx = testContext({ executionId: id, taskName, scheduledAt, timerKey: timer?.key ?? null });
+    const job: TestJob = { id, taskName, parameters, ctx, status: "queued", result: null };
+    this.#jobs.set(id, job);
+    return job;
+  }
+
+  #invoke(taskName: string, ctx: Context, given: Values): unknown {
+    const { parameters, handler } = this.#declared(taskName);
+    const values = { ...given };
+    for (const [name, schema] of Object.entries(parameters.declared ?? {})) {
+      if (!(name in values) && schema.from === "/scheduled_at") values[name] = ctx.scheduledAt;
+    }
+    return handler(ctx, throughJson(values));
+  }
+
+  /** Returns whether the job succeeded. */
+  async #run(job: TestJob): Promise<boolean> {
+    job.status = "running";
+    try {
+      job.result = throughJson(await this.#invoke(job.taskName, job.ctx, job.parameters));
+      job.status = "succeeded";
+    } catch (error) {
+      job.error = error;
+      job.status = "failed";
+    }
+    return job.status === "succeeded";
+  }
+
+  async #respondOnce(request: Request): Promise<Response> {
+    const key = request.headers.get("idempotency-key");
+    const response = (key && this.#responses.get(key)) || (await this.#respond(request));
+    if (key) this.#responses.set(key, response);
+    return response.clone();
+  }
+
+  /** Serves the calls that `Task` makes. A task's id is its name. */
+  async #respond(request: Request): Promise<Response> {
+    const { pathname } = new URL(request.url);
+    const [, executions, name = "", operation, key] = ROUTE.exec(pathname) ?? [];
+    const body = JSON.parse((await request.text()) || "{}");
+    if (executions && request.method === "GET" && !operation) {
+      const job = this.#jobs.get(name);
+      // Code that waits for a result cannot also call `runDue()`.
+      if (job?.status === "queued") await this.#run(job);
+      return job ? Response.json(executionOf(job)) : problem(404, "not_found");
+    }
+    if (this.#app[INTERNALS].tasks.has(name)) {
+      switch (`${request.method} ${operation ?? "task"}${key ? "/KEY" : ""}`) {
+        case "GET task":
+          return Response.json({ ...this.#declared(name).definition, id: name });
+        case "POST run":
+          return Response.json(executionOf(this.#start(name, body.parameters)));
+        case "POST runs":
+          return Response.json({ ids: body.runs.map((run: TimerBody) => this.#start(name, run.parameters).id) });
+        case "GET timers":
+          return Response.json({ items: this.#pending(name).map(timerOf) });
+        case "POST timers/KEY": {
+          const replaced = body.filter((timer: TimerBody) => this.#setTimer(name, timer).isReplaced).length;
+          return Response.json({ created: body.length - replaced, replaced });
+        }
+        case "PUT timers/KEY": {
+          const { timer, isReplaced } = this.#setTimer(name, { ...body, key: decodeURIComponent(key ?? "") });
+          return Response.json(timerOf(timer), { status: isReplaced ? 200 : 201 });
+        }
+        case "GET timers/KEY": {
+          const timer = this.#timers.get(`${name}/${decodeURIComponent(key ?? "")}`);
+          return timer ? Response.json(timerOf(timer)) : problem(404, "no_such_timer");
+        }
+        case "DELETE timers/KEY":
+          return this.#cancelTimer(name, decodeURIComponent(key ?? ""));
+      }
+    }
+    throw new Error(`TestCluster does not serve ${request.method} ${pathname}`);
+  }
+
+  #setTimer(taskName: string, { key, in: delay, at, max_delay, parameters = {} }: TimerBody) {
+    if (this.#declared(taskName).definition.trigger.type !== "timer") {
+      throw new TypeError(`${taskName} has another trigger, so it cannot have timers`);
+    }
+    const previous = this.#timers.get(`${taskName}/${key}`);
+    const firstSetAt = previous?.firstSetAt ?? this.now;
+    const requested = at === undefined ? this.#now + durationMs("delay", delay ?? "") : Date.parse(at);
+    if (Number.isNaN(requested)) throw new TypeError(`at must be an RFC 3339 time, got "${at}"`);
+    const latest = max_delay === undefined ? Infinity : firstSetAt.getTime() + durationMs("maxDelay", max_delay);
+    const due = new Date(Math.max(this.#now, Math.min(requested, latest)));
+    const timer = { key, taskName, at: due, parameters, firstSetAt, executionId: randomUUID() };
+    this.#timers.set(`${taskName}/${key}`, timer);
+    return { timer, isReplaced: previous !== undefined };
+  }
+
+  #cancelTimer(taskName: string, key: string): Response {
+    if (this.#timers.delete(`${taskName}/${key}`)) return new Response(null, { status: 204 });
+    const fired = this.jobs({ name: taskName }).findLast((job) => job.ctx.timerKey === key);
+    return fired ? problem(409, "timer_fired", fired.id) : problem(404, "no_such_timer");
+  }
+}
+
+function throughJson(value: unknown): unknown {
+  return JSON.parse(JSON.stringify(value) ?? "null");
+}
+
+function problem(status: number, code: string, execution_id?: string): Response {
+  return Response.json({ status, code, execution_id }, { status });
+}
+
+function timerOf({ key, taskName, at, parameters, executionId, firstSetAt }: PendingTimer): Schemas["Timer"] {
+  const times = { at: at.toISOString(), first_set_at: firstSetAt.toISOString() };
+  return { key, task_id: taskName, parameters, execution_id: executionId, set_by: "test", ...times };
+}
+
+function executionOf({ id, taskName, parameters, ctx, status, result, error }: TestJob): Partial<Schemas["Execution"]> {
+  const task = { task_id: taskName, task_name: taskName, scheduled_at: ctx.scheduledAt.toISOString() };
+  return { id, ...task, parameters, status, result, error: status === "failed" ? String(error) : null, attempts: [] };
+}

@@ -1,0 +1,187 @@
+// Sends the reports of many attempts in one `exchange` call, and leases their successors in the same call.
+//
+// If a node refuses the call, each report is sent by itself. That serves older nodes, and keeps one malformed report
+// from failing the others.
+import { randomUUID } from "node:crypto";
+import type { Schemas } from "../client.js";
+import { ApiError } from "../errors.js";
+import type { Line, Progress, Report, Settings } from "./messages.js";
+import type { Call, Nodes } from "./nodes.js";
+import { isPermanent, pause, retryDelay } from "./retry.js";
+
+export const LEASES_PER_REQUEST_MAX = 100;
+/** Leaves room below the API's 1 MiB for the rest of the request. */
+const BATCH_BYTES_MAX = 768 * 1024;
+/** Further completions wait, and so form larger batches. */
+const COMPLETION_REQUESTS_MAX = 4;
+/** How long a completion waits for those of other running jobs. */
+const LINGER_MS = 2;
+const UNSUPPORTED_STATUSES = [403, 404, 405];
+/** How long until `exchange` is tried again, since the node may have been upgraded. */
+const UNSUPPORTED_MS = 60_000;
+
+type Lease = Pick<Schemas["Leased"], "id" | "lease_token" | "traceparent">;
+type Part = "heartbeat" | "output" | "completion";
+type Outcome = Schemas["ReportResult"];
+type Exchanged = Partial<Pick<Outcome, "heartbeat" | "output">>;
+
+interface Pending {
+  /** The report as JSON, which is encoded once because its size is needed. */
+  json: string;
+  sendAlone(): Promise<Exchanged>;
+  resolve(outcome: Exchanged | Promise<Exchanged>): void;
+  reject(error: unknown): void;
+}
+
+/** The worker's capacity, which the long poll shares. */
+export interface Slots {
+  /** The number of attempts that have not been reported yet. */
+  held(): number;
+  /** Reserves slots for the successors of `ending` attempts. `fill` must be called, with the leases if any. */
+  reserve(ending: number): { max: number; fill(leased: Schemas["Leased"][]): void };
+}
+
+export class Exchange {
+  /** Parts travel separately, so that no heartbeat waits behind output or a commit. */
+  readonly #queues: Record<Part, Pending[]> = { heartbeat: [], output: [], completion: [] };
+  #isFlushScheduled = false;
+  #linger: NodeJS.Timeout | undefined;
+  #completionRequests = 0;
+  #completing = 0;
+  #unsupportedUntil = 0;
+
+  constructor(
+    private readonly settings: Settings,
+    readonly nodes: Nodes,
+    private readonly slots: Slots,
+    private readonly warn: (text: string) => void,
+  ) {}
+
+  async heartbeat({ id, lease_token }: Lease): Promise<Schemas["LeaseExtension"]> {
+    const { heartbeat } = await this.#enqueue("heartbeat", id, { lease_token }, async (call) => ({
+      heartbeat: await this.nodes.post("/api/executions/{id}/heartbeat", call),
+    }));
+    if (!heartbeat) throw new Error("the response has no heartbeat");
+    return heartbeat;
+  }
+
+  /** Returns the number of lines that the node has. */
+  async output({ id, lease_token }: Lease, from: number, lines: Line[]): Promise<number> {
+    const { output } = await this.#enqueue("output", id, { lease_token, from, lines }, async (call) => ({
+      output: await this.nodes.post("/api/executions/{id}/output", call),
+    }));
+    return output?.stored ?? from;
+  }
+
+  async progress({ id, lease_token }: Lease, progress: Progress): Promise<void> {
+    const json = JSON.stringify({ ...progress, lease_token });
+    const { timeoutMs } = this.settings.connection;
+    await this.nodes.post("/api/executions/{id}/progress", { target: id, json, timeoutMs });
+  }
+
+  complete({ id, lease_token, traceparent }: Lease, report: Report): Promise<unknown> {
+    return this.#enqueue("completion", id, { ...report, lease_token }, async (call) => {
+      await this.nodes.post("/api/executions/{id}/complete", { ...call, headers: { traceparent } });
+      return {};
+    });
+  }
+
+  #timeoutMs(part: Part): number {
+    return part === "heartbeat" ? failoverMs(this.settings) : this.settings.connection.timeoutMs;
+  }
+
+  #enqueue(part: Part, id: string, body: object, post: (call: Call) => Promise<Exchanged>): Promise<Exchanged> {
+    const sendAlone = () => post({ target: id, json: JSON.stringify(body), timeoutMs: this.#timeoutMs(part) });
+    if (performance.now() < this.#unsupportedUntil) return sendAlone();
+    return new Promise((resolve, reject) => {
+      this.#queues[part].push({ json: JSON.stringify({ id, [part]: body }), sendAlone, resolve, reject });
+      this.#scheduleFlush();
+    });
+  }
+
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return;
+    this.#isFlushScheduled = true;
+    setImmediate(() => {
+      this.#isFlushScheduled = false;
+      const { heartbeat, output } = this.#queues;
+      while (heartbeat.length > 0) void this.#send("heartbeat", takeBatch(heartbeat), 0);
+      while (output.length > 0) void this.#send("output", takeBatch(output), 0);
+      this.#flushCompletions(false);
+    });
+  }
+
+  #flushCompletions(hasLingered: boolean): void {
+    const queue = this.#queues.completion;
+    while (queue.length > 0 && this.#completionRequests < COMPLETION_REQUESTS_MAX) {
+      const canGrow = queue.length < LEASES_PER_REQUEST_MAX && queue.length + this.#completing < this.slots.held();
+      if (canGrow && !hasLingered) {
+        this.#linger ??= setTimeout(() => this.#flushCompletions(true), LINGER_MS);
+        return;
+      }
+      void this.#sendCompletions(takeBatch(queue));
+    }
+    clearTimeout(this.#linger);
+    this.#linger = undefined;
+  }
+
+  async #sendCompletions(batch: Pending[]): Promise<void> {
+    this.#completionRequests += 1;
+    this.#completing += batch.length;
+    const { max, fill } = this.slots.reserve(batch.length);
+    fill(await this.#send("completion", batch, max));
+    this.#completionRequests -= 1;
+    this.#completing -= batch.length;
+    this.#scheduleFlush();
+  }
+
+  /** Settles every report of the batch, and returns the new leases. */
+  async #send(part: Part, batch: Pending[], max: number): Promise<Schemas["Leased"][]> {
+    const { queue, name, leaseMs } = this.settings;
+    const reports = batch.map((pending) => pending.json).join(",");
+    const json = `{"worker":${JSON.stringify(name)},"max":${max},"lease":"${leaseMs}ms","reports":[${reports}]}`;
+    const call = { target: queue, json, timeoutMs: this.#timeoutMs(part), headers: { "idempotency-key": randomUUID() } };
+    for (let failures = 0; ; failures++) {
+      try {
+        const response = await this.nodes.post("/api/workers/{queue}/exchange", call);
+        batch.forEach((pending, index) => settle(pending, response.reports[index]));
+        return response.items;
+      } catch (error) {
+        if (isPermanent(error)) {
+          if (UNSUPPORTED_STATUSES.includes(error.status)) this.#unsupportedUntil = performance.now() + UNSUPPORTED_MS;
+          for (const pending of batch) pending.resolve(pending.sendAlone());
+          return [];
+        }
+        if (max === 0) {
+          for (const pending of batch) pending.reject(error);
+          return [];
+        }
+        // The lost response may have carried leases, which only the same request returns.
+        if (failures === 0) this.warn(`cannot report results to ${queue}, retrying: ${String(error)}`);
+        await pause(retryDelay(failures));
+      }
+    }
+  }
+}
+
+/** A node that hangs must leave time to renew the lease through another one. */
+export function failoverMs({ connection, leaseMs }: Settings): number {
+  return Math.min(connection.timeoutMs, leaseMs / 4);
+}
+
+function takeBatch(queue: Pending[]): Pending[] {
+  let count = 0;
+  let bytes = 0;
+  for (const { json } of queue) {
+    bytes += Buffer.byteLength(json);
+    if (count === LEASES_PER_REQUEST_MAX || (count > 0 && bytes > BATCH_BYTES_MAX)) break;
+    count += 1;
+  }
+  return queue.splice(0, count);
+}
+
+function settle(pending: Pending, outcome: Outcome | undefined): void {
+  if (!outcome) pending.reject(new Error("the response lacks a report"));
+  else if (outcome.error) pending.reject(new ApiError(outcome.error.status, outcome.error));
+  else pending.resolve(outcome);
+}
