@@ -78,6 +78,8 @@ class Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write(json.dumps(response[1]).encode())
 
+    do_GET = do_POST
+
 
 @pytest.fixture
 def server():

@@ -5,11 +5,11 @@ import ctypes
 import logging
 import sys
 import time
-from datetime import date
+from datetime import date, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 
-from escapement import App, Failure
+from escapement import App, Failure, PermanentError
 
 
 def talk(ctx, word: str, day: date = date(2030, 1, 2), note: str | None = None):
@@ -35,6 +35,16 @@ def flaky(ctx):
 
 async def broken(ctx, how: str):
     return {"raises": lambda: 1 / 0, "exits": sys.exit, "large": lambda: "x" * 20_000, "opaque": object}[how]()
+
+
+def spans(ctx, days: int) -> tuple[timedelta, set[int]]:
+    return timedelta(days=days), {days}
+
+
+def hopeless(ctx, how: str):
+    if how == "permanent":
+        raise PermanentError("no such account")
+    return {"large": "x" * 20_000, "huge": "x" * 2_000_000, "opaque": object()}[how]
 
 
 def endless(ctx, how: str, file: str):
@@ -75,7 +85,8 @@ def record(ctx, file: str):
 
 def declare(name):
     app = App(name)
-    tasks = {job.__name__: app.task()(job) for job in (talk, traced, broken, endless, hold_gil, gated, record)}
+    tasks = {job.__name__: app.task()(job) for job in (talk, traced, broken, endless, hold_gil, gated, record, spans)}
     tasks["flaky"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(flaky)
+    tasks["hopeless"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(hopeless)
     tasks["limited"] = app.task(name="limited", timeout="4s")(endless)
     return SimpleNamespace(app=app, **tasks)

@@ -9,6 +9,16 @@ from escapement import App, AsyncClient, Client, Context, models, paginate, pagi
 def remind(ctx: Context, order: int) -> None: ...
 
 
+@App("shop").task()
+def count(ctx: Context) -> int:
+    return 1
+
+
+@App("shop").task()
+async def name(ctx: Context) -> str:
+    return ""
+
+
 async def callers_get_precise_types(client: Client, async_client: AsyncClient) -> None:
     assert_type(client.get_task("id"), models.Task)
     assert_type(await async_client.get_task("id"), models.Task)
@@ -16,6 +26,10 @@ async def callers_get_precise_types(client: Client, async_client: AsyncClient) -
     assert_type(await anext(paginate_async(async_client.list_tasks)), models.Task)
     assert_type(await anext(async_client.stream_events()), models.ServerSentEvent)
     assert_type(await remind.cancel_timer_async("key"), bool)
+    assert_type(count.run().result(), int)
+    assert_type(count.run_many([{}])[0].result(timeout="1m"), int)
+    assert_type(name.run().result(), str)
+    assert_type(await (await name.run_async()).result_async(), str)
     client.list_tasks(state="asleep")  # type: ignore[arg-type]
     client.create_task({"name": "incomplete"})  # type: ignore[typeddict-item]
     remind.run(order="seven")  # type: ignore[arg-type]

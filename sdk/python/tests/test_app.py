@@ -8,6 +8,7 @@ from enum import Enum
 from typing import Annotated, Literal, NotRequired, TypedDict
 from uuid import UUID
 
+import pydantic
 import pytest
 
 from escapement import ApiError, App, SyncError, SyncResult, Timer, TimerFired
@@ -122,6 +123,21 @@ class Item:
     size: Size | None = None
 
 
+class Part(pydantic.BaseModel):
+    model_config = pydantic.ConfigDict(strict=True, extra="forbid")
+    part_name: str = pydantic.Field(alias="partName", pattern="(?i)^[a-z]+$")
+    made: datetime
+    parts: "list[Part]" = []
+
+    @pydantic.computed_field
+    def count(self) -> int:
+        return len(self.parts)
+
+
+class Login(pydantic.BaseModel):
+    password: pydantic.SecretStr
+
+
 def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(cluster):
     @App("typed").task()
     def job(
@@ -132,6 +148,11 @@ def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(clus
         when: datetime | None,
         mode: Literal["a"],
         n: Annotated[int, "How many", {"minimum": 1}],
+        pair: tuple[int, date],
+        days: tuple[date, ...],
+        sizes: frozenset[Size],
+        pause: timedelta,
+        part: Part | None,
     ): ...
 
     values = {
@@ -141,14 +162,34 @@ def test_annotated_values_are_validated_by_the_cluster_and_keep_their_types(clus
         "when": datetime.now(UTC),
         "mode": "a",
         "n": 1,
+        "pair": (1, date(2030, 1, 2)),
+        "days": (date(2030, 1, 2),),
+        "sizes": frozenset([Size.LARGE]),
+        "pause": timedelta(hours=-1, milliseconds=5),
+        "part": Part(partName="Gear", made=datetime(2030, 1, 2), parts=[Part(partName="pin", made=datetime.now(UTC))]),
     }
     stored = job.run(**values)["parameters"]
     assert {name: job.parameters[name].decode(value) for name, value in stored.items()} == values
+    invalid = {"pair": [1], "days": [1], "sizes": ["s"], "pause": "long", "part": {"part_name": 1}}
     with pytest.raises(ApiError) as rejected:
-        job.run(items=[{"price": "free"}], to={}, ids={"a": "b"}, when="soon", mode="b", n=0)
+        job.run(items=[{"price": "free"}], to={}, ids={"a": "b"}, when="soon", mode="b", n=0, **invalid)
     assert {error["pointer"].split("/")[2] for error in rejected.value.errors} == values.keys()
 
 
+def test_a_bulk_start_is_split_into_requests_and_can_be_resumed(client):
+    @App("bulk").task()
+    def job(ctx, n: int): ...
+
+    values = [{"n": n} for n in range(1001)]
+    with pytest.raises(ApiError, match="/runs/1/parameters/n") as rejected:
+        job.run_many([*values, {"n": "x"}], idempotency_key="import")
+    started = job.run_many(values, idempotency_key="import")
+    assert started[:1000] == rejected.value.started
+    assert client.get_execution(started[1000]["id"], consistency="linearizable")["parameters"] == {"n": 1000}
+    assert client.get_queue("bulk", consistency="linearizable")["waiting"] == 1001
+
+
+def secret(ctx, value: Login): ...
 def unsupported(ctx, value: complex): ...
 def ambiguous(ctx, value: date | str): ...
 
@@ -165,6 +206,7 @@ def ambiguous(ctx, value: date | str): ...
         ({}, lambda ctx, **rest: None, "parameter rest"),
         ({}, lambda ctx, delay: None, "rename the parameter delay"),
         ({}, unsupported, "parameter value of unsupported"),
+        ({}, secret, "masks a secret"),
         ({}, ambiguous, "cannot be distinguished"),
     ],
 )

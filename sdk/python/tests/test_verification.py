@@ -7,6 +7,8 @@ import pytest
 from escapement import IdTokenVerifier, VerificationError, verify_notification
 from waiting import SECONDS_MAX, ended
 
+UNPADDED = "whsec_" + "abcd" * 8 + "abc"
+
 
 def test_an_id_token_is_valid_only_for_its_audience_tenant_issuer_and_time(client, cluster, server):
     action = {"type": "http", "url": server.url, "headers": {"Authorization": "Bearer {{id_token:billing}}"}}
@@ -29,13 +31,17 @@ def test_an_id_token_is_valid_only_for_its_audience_tenant_issuer_and_time(clien
             verifier.verify(damaged)
 
 
-@pytest.mark.parametrize("secret", ["whsec_" + "abcd" * 8, "a secret that is not Base64"])
+@pytest.mark.parametrize("secret", ["whsec_" + "abcd" * 8, UNPADDED, "a secret that is not Base64"])
 def test_a_notification_is_valid_only_unchanged_and_fresh(client, server, secret, monkeypatch):
     client.put_notification("signed", {"channel": {"type": "webhook", "url": server.url, "secret": secret}})
     client.test_notification("signed")
     client.delete_notification("signed")
     headers, body = server.requests.get(timeout=SECONDS_MAX)
     assert verify_notification(body, headers, secret)["source"] == "/tenants/acme/notifications/signed"
+    signatures = headers["webhook-signature"].split()
+    assert len(signatures) == (2 if secret == UNPADDED else 1)
+    for signature in signatures:
+        assert verify_notification(body, {**headers, "webhook-signature": f"v1,other {signature}"}, secret)
     for arguments in ((body + b" ", headers, secret), (body, headers, "another"), (body, {}, secret)):
         with pytest.raises(VerificationError):
             verify_notification(*arguments)

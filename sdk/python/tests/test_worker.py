@@ -1,16 +1,19 @@
 """Workers against the cluster."""
 
 import asyncio
+import json
 import os
+import pickle
 import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from datetime import timedelta
 
 import pytest
 
 import exactly_once
-from escapement import ApiError, App
+from escapement import ApiError, App, JobFailed
 from jobs import declare
 from waiting import SECONDS_MAX, ended, logs, until
 
@@ -59,6 +62,41 @@ def test_a_broken_job_fails_with_its_reason(client, tasks):
         assert execution["status"] == "failed" and error in execution["error"]
 
 
+def test_a_started_job_is_its_execution_and_gives_the_typed_result(tasks):
+    started = tasks.spans.run(2)
+    assert started == json.loads(json.dumps(started)) == pickle.loads(pickle.dumps(started))
+    assert started.result(SECONDS_MAX) == asyncio.run(started.result_async(SECONDS_MAX)) == (timedelta(days=2), {2})
+
+
+def test_jobs_that_are_started_together_each_get_their_result(tasks):
+    started = tasks.spans.run_many({"days": days} for days in range(40))
+    assert [job.result(SECONDS_MAX)[1] for job in started] == [{days} for days in range(40)]
+
+
+def test_permanent_failures_and_unusable_results_are_not_retried(tasks):
+    errors = {"permanent": "no such account", "large": "/result", "huge": "rejected", "opaque": "as JSON"}
+    for error, started in zip(errors.values(), tasks.hopeless.run_many({"how": how} for how in errors), strict=True):
+        with pytest.raises(JobFailed, match=error) as failed:
+            started.result(SECONDS_MAX)
+        assert (failed.value.status, failed.value.execution["attempt"]) == ("failed", 1)
+
+
+def test_a_job_without_a_handler_is_handed_back(client, tasks):
+    newer = App("worker").task(name="newer", delivery="at_most_once")(lambda ctx: None)
+    started = newer.run()
+
+    def handed_back():
+        execution = client.get_execution(started["id"], consistency="linearizable")
+        return execution["attempts"] and execution["status"] != "running" and execution
+
+    assert until(handed_back)["finished_at"] is None
+    with pytest.raises(TimeoutError):
+        started.result(timeout=0.05)
+    client.cancel_execution(started["id"])
+    with pytest.raises(JobFailed, match="cancelled"):
+        started.result(SECONDS_MAX)
+
+
 def test_cancellations_and_timeouts_stop_jobs(client, tasks, tmp_path):
     limited = tasks.limited.run("cooperates", str(tmp_path / "limited"))
     ids = {how: tasks.endless.run(how, str(tmp_path / how))["id"] for how in ("ignores", "cooperates", "awaits")}
@@ -72,14 +110,14 @@ def test_cancellations_and_timeouts_stop_jobs(client, tasks, tmp_path):
     assert ended(client, limited["id"])["status"] == "timed_out"
 
 
-def test_sigterm_interrupts_a_job_after_the_grace_period_without_failing_it(client, python, tmp_path):
+def test_sigterm_hands_a_job_back_after_the_grace_period(client, python, tmp_path):
     worker = python("import jobs; jobs.declare('stopping').app.work(concurrency=1, grace=0.2)")
     started = declare("stopping").endless.run("cooperates", str(tmp_path / "job"))
     until((tmp_path / "job").exists)
     worker.terminate()
     assert worker.wait(SECONDS_MAX) == 0
     assert (tmp_path / "job").read_text() == "shutdown"
-    assert client.get_execution(started["id"], consistency="linearizable")["finished_at"] is None
+    assert client.get_execution(started["id"], consistency="linearizable")["status"] == "queued"
 
 
 def test_a_cancelled_async_worker_finishes_its_job_and_leases_no_more(client, caplog):

@@ -9,11 +9,14 @@ from ._errors import (
     Cancelled,
     EscapementError,
     Failure,
+    JobFailed,
+    PermanentError,
     SyncError,
     TimerFired,
     Unreachable,
     VerificationError,
 )
+from ._started import StartedJob
 from ._sync import SyncResult
 from ._task import Task, Timer
 from ._verification import IdTokenClaims, IdTokenVerifier, verify_notification
@@ -29,6 +32,9 @@ __all__ = [
     "Failure",
     "IdTokenClaims",
     "IdTokenVerifier",
+    "JobFailed",
+    "PermanentError",
+    "StartedJob",
     "SyncError",
     "SyncResult",
     "Task",

@@ -6,7 +6,7 @@ import os
 import re
 import signal
 from collections.abc import Callable, Mapping
-from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, Unpack, cast
 
 from . import models
 from ._client import Client
@@ -16,6 +16,9 @@ from ._encoding import Duration, duration_text, to_json, truncate
 from ._sync import SyncResult, sync
 from ._task import Task, in_thread
 from ._worker.runner import Runner, WorkOptions
+
+if TYPE_CHECKING:
+    from .testing import TestCluster
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -33,10 +36,13 @@ class App:
         self.tasks: dict[str, Task[..., Any]] = {}
         self._options = options
         self._clients: dict[int, Client] = {}
+        self._fake: TestCluster | None = None
 
     @property
     def client(self) -> Client:
         """The app's API client. A forked process gets its own, because connections cannot be shared."""
+        if self._fake:
+            return cast(Client, self._fake._client)
         if os.getpid() not in self._clients:
             self._clients[os.getpid()] = Client(**self._options)
         return self._clients[os.getpid()]
@@ -115,6 +121,8 @@ class App:
         await self._work(options, handle_signals=signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
 
     async def _work(self, options: WorkOptions, *, handle_signals: bool) -> None:
+        if self._fake:
+            raise RuntimeError("a TestCluster has no workers: call its run_due")
         if not self.tasks:
             raise ValueError(f"the app {self.name} has no tasks: import the modules that declare them")
         await Runner(self.name, self.tasks, Connection(self._options).options, **options).run(handle_signals)

@@ -82,8 +82,18 @@ class AsyncClient(_BaseClient):
     """`Client` for asyncio. Use an instance in one event loop only."""
 
     def __init__(self, **options: Unpack[ConnectionOptions]) -> None:
-        self._connection = connection = Connection(options)
+        self._connect(Connection(options))
+
+    def _connect(self, connection: Connection) -> None:
+        self._connection = connection
         self._http = httpx.AsyncClient(verify=connection.tls, limits=LIMITS, trust_env=not connection.is_local)
+
+    @classmethod
+    def _like(cls, client: Client) -> Self:
+        """Shares the client's current node and its certificates, whose loading would block the event loop."""
+        created = cls.__new__(cls)
+        created._connect(client._connection)
+        return created
 
     async def aclose(self) -> None:
         await self._http.aclose()

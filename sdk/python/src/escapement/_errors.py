@@ -1,16 +1,21 @@
 """The exceptions that the SDK raises, and those that end a job."""
 
-from collections.abc import Iterable
+import traceback
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from ._encoding import Duration, duration_text, to_json
-from .models import FieldError
+from .models import Execution, FieldError
+
+PERMANENT_FAILURE = {"class": "permanent"}
 
 
 class EscapementError(Exception):
     """The base of the SDK's errors. If `retryable` is true, the same request may succeed later."""
 
     retryable = False
+    started: Sequence[Any] = ()
+    """The jobs that `Task.run_many` had started before this error."""
 
 
 class Unreachable(EscapementError):
@@ -51,6 +56,24 @@ class VerificationError(EscapementError):
     """The token or signature is not valid. Respond with 401."""
 
 
+class JobFailed(EscapementError):
+    """The awaited execution has ended as `failed`, `timed_out`, `cancelled`, `lost` or `skipped`.
+
+    `failure` is the class and code of the last attempt's failure.
+    """
+
+    def __init__(self, execution: Execution) -> None:
+        super().__init__(execution)
+        self.execution = execution
+        self.status = execution["status"]
+        self.error = execution["error"]
+        self.failure = execution["attempts"][-1]["failure"] if execution["attempts"] else None
+
+    def __str__(self) -> str:
+        cause = self.error or self.execution["reason"]
+        return f"execution {self.execution['id']} ended as {self.status}" + (f": {cause}" if cause else "")
+
+
 class Failure(Exception):
     """Fails an attempt, with a minimum delay for the next one and the items for its `ctx.retry_items`."""
 
@@ -62,5 +85,15 @@ class Failure(Exception):
         self.failed_items = None if failed_items is None else to_json(list(failed_items))
 
 
+class PermanentError(Failure):
+    """Fails the execution without a retry."""
+
+
 class Cancelled(BaseException):
     """Raised in a job that must stop. Like `asyncio.CancelledError`, it passes through `except Exception`."""
+
+
+def error_text(error: BaseException) -> str:
+    """The `error` of an attempt that raised this exception."""
+    message = str(error) if isinstance(error, Failure) else "".join(traceback.format_exception_only(error))
+    return message.strip() or "failed"

@@ -53,7 +53,7 @@ class Exchange:
         self.address = self.connection.address
         if token := self.connection.token():
             self.headers["Authorization"] = f"Bearer {token}"
-        silence = STREAM_SILENCE_SECONDS_MAX if self.stream else _poll_seconds(self.call.body)
+        silence = STREAM_SILENCE_SECONDS_MAX if self.stream else _poll_seconds(self.call)
         timeout = httpx.Timeout(self.connection.timeout, read=self.connection.timeout + silence)
         return httpx.Request(
             self.call.method,
@@ -116,9 +116,9 @@ def _segment(name: str, value: object) -> str:
     return quote(str(value), safe="")
 
 
-def _poll_seconds(body: object) -> float:
+def _poll_seconds(call: Call[Any]) -> float:
     """How long the node may hold a long poll before it responds."""
-    wait = str(body.get("wait")) if isinstance(body, dict) else ""
+    wait = str(call.query.get("wait") or (call.body.get("wait") if isinstance(call.body, dict) else ""))
     return sum(int(count) * UNIT_SECONDS[unit] for count, unit in re.findall(r"(\d+)\s*(ms|s|m)", wait))
 
 

@@ -2,8 +2,9 @@
 
 import dataclasses
 import inspect
-from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime
+import json
+from collections.abc import Callable, Mapping, Sequence, Set
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from types import NoneType, SimpleNamespace, UnionType
@@ -22,7 +23,7 @@ from typing import (
 )
 from uuid import UUID
 
-from ._encoding import to_json
+from ._encoding import DURATION_PATTERN, is_pydantic_model, to_json, to_timedelta
 
 
 def _unchanged(value: Any) -> Any:
@@ -44,8 +45,17 @@ SCALARS: dict[object, Parameter] = {
     float: Parameter({"type": "number"}, float),
     datetime: Parameter({"type": "string", "format": "date-time"}, datetime.fromisoformat),
     date: Parameter({"type": "string", "format": "date"}, date.fromisoformat),
+    timedelta: Parameter({"type": "string", "pattern": DURATION_PATTERN}, to_timedelta),
     UUID: Parameter({"type": "string", "format": "uuid"}, UUID),
     Decimal: Parameter({"type": "string", "pattern": r"^-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?$"}, Decimal),
+}
+COLLECTIONS: dict[object, Callable[[Any], Any]] = {
+    list: list,
+    Sequence: list,
+    tuple: tuple,
+    set: set,
+    Set: set,
+    frozenset: frozenset,
 }
 
 
@@ -54,21 +64,32 @@ def parameters_of(function: Callable[..., object]) -> dict[str, Parameter]:
     arguments = list(inspect.signature(function).parameters.values())
     if not arguments or arguments[0].kind > inspect.Parameter.POSITIONAL_OR_KEYWORD:
         raise TypeError(f"{function.__name__} must take the context as its first argument")
-    namespace = getattr(inspect.unwrap(function), "__globals__", {})
     parameters = {}
     for argument in arguments[1:]:
         try:
             if argument.kind not in (argument.POSITIONAL_OR_KEYWORD, argument.KEYWORD_ONLY):
                 raise TypeError("it must be a named argument")
-            # Resolved one by one, because the context's and the result's types may exist only for type checkers.
             written = Any if argument.annotation is argument.empty else argument.annotation
-            hints = get_type_hints(SimpleNamespace(__annotations__={"it": written}), namespace, include_extras=True)
-            schema, decode = _describe(hints["it"], ())
+            schema, decode = _describe(_resolve(written, function), ())
             default = {} if argument.default is argument.empty else {"default": to_json(argument.default)}
         except (TypeError, NameError, ValueError) as error:
             raise TypeError(f"parameter {argument.name} of {function.__name__}: {error}") from None
         parameters[argument.name] = Parameter(schema | default, decode)
     return parameters
+
+
+def result_decoder(function: Callable[..., object]) -> Callable[[Any], Any]:
+    """Converts a result to the function's return type. It stays JSON if that type is missing or not supported."""
+    try:
+        return _describe(_resolve(inspect.signature(function).return_annotation, function), ()).decode
+    except (TypeError, NameError, ValueError):
+        return _unchanged
+
+
+def _resolve(written: object, function: Callable[..., object]) -> Any:
+    # One by one, because the context's and the result's types may exist only for type checkers.
+    namespace = getattr(inspect.unwrap(function), "__globals__", {})
+    return get_type_hints(SimpleNamespace(__annotations__={"it": written}), namespace, include_extras=True)["it"]
 
 
 def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
@@ -88,14 +109,23 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
         return Parameter(_choice([member.value for member in origin]).schema, origin)
     if origin in (Union, UnionType):
         return _union([_describe(member, parents) for member in arguments])
-    if origin in (list, Sequence):
+    if origin is tuple and hasattr(annotation, "__args__") and ... not in arguments:
+        return _tuple([_describe(member, parents) for member in arguments])
+    if origin in COLLECTIONS:
         schema, decode = _describe(arguments[0] if arguments else Any, parents)
-        return Parameter({"type": "array", "items": schema}, lambda items: [decode(item) for item in items])
+        return Parameter({"type": "array", "items": schema}, lambda items: COLLECTIONS[origin](map(decode, items)))
     if origin in (dict, Mapping) and (not arguments or arguments[0] is str):
         schema, decode = _describe(arguments[1] if arguments else Any, parents)
         return Parameter(
             {"type": "object", "additionalProperties": schema},
             lambda entries: {key: decode(value) for key, value in entries.items()},
+        )
+    if is_pydantic_model(origin):
+        schema = origin.model_json_schema(by_alias=False, mode="serialization")
+        return Parameter(
+            _shape(schema, schema.get("$defs", {})),
+            # From JSON text, because a strict model accepts a date as a string only there.
+            lambda value: origin.model_validate_json(json.dumps(value), by_alias=False, by_name=True),
         )
     if dataclasses.is_dataclass(origin) or is_typeddict(origin):
         return _record(origin, parents)
@@ -103,6 +133,41 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
     if underlying := getattr(annotation, "__supertype__", None) or getattr(annotation, "__value__", None):
         return _describe(underlying, parents)
     raise TypeError(f"the type {annotation!r} is not supported")
+
+
+def _tuple(members: list[Parameter]) -> Parameter:
+    schema: dict[str, Any] = {"type": "array", "minItems": len(members), "maxItems": len(members)}
+    if members:
+        schema["prefixItems"] = [member.schema for member in members]
+    return Parameter(schema, lambda items: tuple(one.decode(item) for one, item in zip(members, items, strict=True)))
+
+
+def _shape(schema: Any, definitions: dict[str, Any]) -> dict[str, Any]:
+    """Reduces Pydantic's schema to types and required fields, so that the cluster accepts every valid model.
+
+    The cluster refuses `$ref`, and its formats and patterns differ from Pydantic's. The worker validates the rest.
+    """
+    if not isinstance(schema, dict):
+        return {}
+    if schema.get("writeOnly"):
+        raise TypeError("Pydantic masks a secret field in JSON, and parameters are not secret")
+    if "$ref" in schema:
+        name = schema["$ref"].rpartition("/")[2]
+        # A recursive model accepts anything where it refers to itself.
+        return _shape(definitions.get(name), {other: one for other, one in definitions.items() if other != name})
+    shape = {keyword: schema[keyword] for keyword in ("type", "enum", "const") if keyword in schema}
+    for keyword in ("items", "additionalProperties"):
+        if isinstance(schema.get(keyword), dict):
+            shape[keyword] = _shape(schema[keyword], definitions)
+    for keyword, renamed in (("prefixItems", "prefixItems"), ("anyOf", "anyOf"), ("oneOf", "anyOf")):
+        if keyword in schema:
+            shape[renamed] = [_shape(member, definitions) for member in schema[keyword]]
+    if "properties" in schema:
+        # Computed fields are not sent.
+        fields = {name: field for name, field in schema["properties"].items() if not field.get("readOnly")}
+        shape["properties"] = {name: _shape(field, definitions) for name, field in fields.items()}
+        shape["required"] = [name for name in schema.get("required", []) if name in fields]
+    return shape
 
 
 def _choice(values: Sequence[object]) -> Parameter:

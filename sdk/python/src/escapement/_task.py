@@ -14,9 +14,10 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
 from . import models
 from ._client import paginate
 from ._context import Context
-from ._encoding import Duration, duration_text
-from ._errors import ApiError
-from ._parameters import parameters_of
+from ._encoding import Duration, duration_text, encode, to_json
+from ._errors import ApiError, EscapementError, JobFailed, PermanentError
+from ._parameters import parameters_of, result_decoder
+from ._started import StartedJob
 from ._sync import tasks_named
 
 if TYPE_CHECKING:
@@ -27,6 +28,9 @@ Q = ParamSpec("Q")
 R = TypeVar("R")
 T = TypeVar("T")
 TIMER_OPTIONS = {"key", "delay", "at", "max_delay", "idempotency_key"}
+RUNS_PER_REQUEST_MAX = 1000
+# Below the limit of 1 MiB for a body.
+RUNS_BYTES_MAX = 1_000_000
 
 
 def in_thread(method: Callable[Concatenate[Any, Q], T]) -> Callable[Concatenate[Any, Q], Coroutine[Any, Any, T]]:
@@ -37,6 +41,33 @@ def in_thread(method: Callable[Concatenate[Any, Q], T]) -> Callable[Concatenate[
         return await asyncio.to_thread(method, self, *args, **kwargs)
 
     return call
+
+
+def encode_result(result: object) -> Any:
+    try:
+        return to_json(result)
+    except Exception as error:
+        # The job has done its work, so a retry would do it twice.
+        raise PermanentError(f"the job's result cannot be encoded: {error}") from error
+
+
+def _lacks_bulk_start(error: ApiError) -> bool:
+    """Whether the node or the cluster's format is too old, or the API key is limited to other calls."""
+    return error.status in (403, 404, 405) or (error.status == 422 and "format" in error.problem.get("detail", ""))
+
+
+def _chunks(runs: list[Any]) -> Iterator[list[Any]]:
+    chunk: list[Any] = []
+    chunk_bytes = 0
+    for run in runs:
+        size = len(encode(run)) + 1
+        if chunk and (len(chunk) == RUNS_PER_REQUEST_MAX or chunk_bytes + size > RUNS_BYTES_MAX):
+            yield chunk
+            chunk, chunk_bytes = [], 0
+        chunk.append(run)
+        chunk_bytes += size
+    if chunk:
+        yield chunk
 
 
 @dataclass(frozen=True)
@@ -135,21 +166,87 @@ class Task(Generic[P, R]):
         """Yields the pending timers in time order."""
         return paginate(self.app.client.list_timers_by_name, self.name)
 
-    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> models.Execution:
-        """Queues an execution now, and returns it without waiting for a worker."""
-        _, *parameters = inspect.signature(self.function).bind_partial(None, *args, **kwargs).arguments.items()
-        client = self.app.client
-        task = self._creating(lambda: client.get_task_by_name(self.name, consistency="linearizable"))
-        return client.run_task(task["id"], {"parameters": dict(parameters)})
+    def run(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
+        """Queues an execution now, and returns it without waiting for a worker.
 
-    async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> models.Execution:
+        >>> add.run(1, 2).result(timeout=10)
+        """
+        body = self._run_body(*args, **kwargs)
+        return StartedJob(self, self.app.client.run_task(self._id(), body))
+
+    async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
         """`run` for asyncio."""
         return await asyncio.to_thread(self.run, *args, **kwargs)
+
+    def run_many(
+        self, parameters: Iterable[Mapping[str, Any]], *, idempotency_key: str | None = None
+    ) -> list[StartedJob[R]]:
+        """Queues an execution for each mapping of parameters, in order. Of their fields, only `id` is certain.
+
+        >>> send.run_many({"to": address} for address in addresses)
+
+        Each request of up to 1,000 is atomic. If one fails, the error's `started` has the jobs before it.
+        Repeating the call with the same `idempotency_key` starts only the rest.
+        """
+        # A value that cannot be encoded must raise before the first job starts.
+        chunks = list(_chunks([self._run_body(**one) for one in parameters]))
+        started: list[StartedJob[R]] = []
+        try:
+            task_id = self._id() if chunks else ""
+            for chunk in chunks:
+                key = idempotency_key and f"{idempotency_key}:{len(started)}"
+                for execution in self._start(task_id, chunk, key):
+                    started.append(StartedJob(self, execution))
+        except EscapementError as error:
+            error.started = started
+            error.add_note(f"The first {len(started)} jobs were started.")
+            raise
+        return started
+
+    async def run_many_async(
+        self, parameters: Iterable[Mapping[str, Any]], *, idempotency_key: str | None = None
+    ) -> list[StartedJob[R]]:
+        """`run_many` for asyncio."""
+        return await asyncio.to_thread(self.run_many, parameters, idempotency_key=idempotency_key)
 
     set_timer_async = in_thread(set_timer)
     set_timers_async = in_thread(set_timers)
     cancel_timer_async = in_thread(cancel_timer)
     get_timer_async = in_thread(get_timer)
+
+    @functools.cached_property
+    def _signature(self) -> inspect.Signature:
+        return inspect.signature(self.function)
+
+    @functools.cached_property
+    def _decode_result(self) -> Callable[[Any], Any]:
+        return result_decoder(self.function)
+
+    def _arguments(self, values: Mapping[str, Any]) -> dict[str, Any]:
+        return {name: one.decode(values[name]) for name, one in self.parameters.items() if name in values}
+
+    def _run_body(self, /, *args: Any, **kwargs: Any) -> models.RunRequest:
+        _, *parameters = self._signature.bind_partial(None, *args, **kwargs).arguments.items()
+        return {"parameters": dict(parameters)}
+
+    def _id(self) -> str:
+        return self._creating(lambda: self.app.client.get_task_by_name(self.name, consistency="linearizable"))["id"]
+
+    def _start(self, task_id: str, runs: list[Any], key: str | None) -> Iterator[Mapping[str, Any]]:
+        try:
+            ids = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=key)["ids"]
+        except ApiError as error:
+            if not _lacks_bulk_start(error):
+                raise
+        else:
+            yield from ({"id": execution_id} for execution_id in ids)
+            return
+        for index, run in enumerate(runs):
+            execution = self.app.client.run_task(task_id, run, idempotency_key=key and f"{key}:{index}")
+            # An older node skips a start when the task's queue is full, and still responds with a success.
+            if execution["status"] == "skipped":
+                raise JobFailed(execution)
+            yield execution
 
     def _creating(self, request: Callable[[], T]) -> T:
         """Creates a missing timer task, because new code can serve requests before its deployment calls `sync`."""

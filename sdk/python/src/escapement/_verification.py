@@ -115,23 +115,31 @@ def verify_notification(body: bytes, headers: Headers, secret: str, *, tolerance
 
     Raises `VerificationError` if the signature is wrong, or its time is off by more than `tolerance` seconds.
     """
-    try:
-        key = base64.b64decode(secret.removeprefix("whsec_"), validate=True)
-    except ValueError:
-        key = None
-    # Like the node, use a secret that is not canonical Base64 as it is.
-    if key is None or base64.b64encode(key).decode() != secret.removeprefix("whsec_"):
-        key = secret.encode()
-    if not key:
+    keys = _signing_keys(secret)
+    if not all(keys):
         raise ValueError("secret is empty")
     found = {name.lower(): value.encode(errors="replace") for name, value in headers.items()}
     try:
         message_id, timestamp, signatures = (found[f"webhook-{name}"] for name in ("id", "timestamp", "signature"))
     except KeyError as error:
         raise VerificationError(f"the header {error} is missing") from None
-    expected = b"v1," + base64.b64encode(hmac.digest(key, b".".join((message_id, timestamp, body)), "sha256"))
-    if not any(hmac.compare_digest(expected, signature) for signature in signatures.split()):
+    signed = b".".join((message_id, timestamp, body))
+    expected = [b"v1," + base64.b64encode(hmac.digest(key, signed, "sha256")) for key in keys]
+    if not any(hmac.compare_digest(one, signature) for one in expected for signature in signatures.split()):
         raise VerificationError("webhook-signature does not match")
     if not timestamp.isdigit() or abs(time.time() - float(timestamp)) > tolerance:
         raise VerificationError(f"webhook-timestamp is not within {tolerance} s of this machine's clock")
     return cast(dict[str, Any], json.loads(body))
+
+
+def _signing_keys(secret: str) -> list[bytes]:
+    """Like the node: canonical Base64 is decoded, unpadded Base64 is used both ways, and other text as it is."""
+    coded = secret.removeprefix("whsec_")
+    padding = "=" * (-len(coded) % 4)
+    try:
+        decoded = base64.b64decode(coded + padding, validate=True)
+    except ValueError:
+        return [secret.encode()]
+    if padding:
+        return [decoded, secret.encode()]
+    return [decoded if base64.b64encode(decoded).decode() == coded else secret.encode()]

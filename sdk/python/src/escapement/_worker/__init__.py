@@ -1,8 +1,8 @@
 """The worker, which consists of two processes.
 
 The application's process runs the jobs (`runner`, `job`, `capture`). A child process makes all requests (`sidecar`,
-`lease`, `output`). A thread could not do that: C code that holds the GIL stops every thread of its process. The
-sidecar also polls for work, so no lease waits for the GIL before its first heartbeat.
+`channel`, `lease`, `output`). A thread could not do that: C code that holds the GIL stops every thread of its process.
+The sidecar also polls for work, so no lease waits for the GIL before its first heartbeat.
 
 They exchange lines of JSON, `[kind, attempt, value]`, where `attempt` is a number that the sidecar assigns:
 

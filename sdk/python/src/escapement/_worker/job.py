@@ -12,16 +12,15 @@ import logging
 import sys
 import threading
 import time
-import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any
 
 from .._context import CancelReason, Context, current
-from .._encoding import to_json, truncate
-from .._errors import Cancelled, Failure
-from .._task import Task
+from .._encoding import truncate
+from .._errors import PERMANENT_FAILURE, Cancelled, Failure, PermanentError, error_text
+from .._task import Task, encode_result
 from ..models import Leased
 from .capture import LineWriter, writer
 from .lease import ERROR_BYTES_MAX
@@ -41,19 +40,21 @@ class Job:
         self.thread_id: int | None = None
         self.async_task: asyncio.Task[None] | None = None
         self.interrupt_at: float | None = None
+        self.has_started = False
 
     def run(self, task: Task[..., Any] | None) -> None:
         lines = LineWriter(self.send)
         current.set(self.context)
         writer.set(lines)
-        completion = None
+        completion: dict[str, Any] | None = None
         try:
             if task is None:
                 # During a rolling deployment, a newer worker has the function.
-                log.error("this worker has no function for %s, and lets its lease expire", self.name)
+                log.error("this worker has no function for %s, and hands it back", self.name)
+                completion = {"outcome": "not_started"}
                 return
             with _span(task.name, self.context.traceparent):
-                completion = {"outcome": "succeeded", "result": to_json(self.call(task))}
+                completion = {"outcome": "succeeded", "result": encode_result(self.call(task))}
         except BaseException as error:
             completion = self.failure(error)
         finally:
@@ -64,10 +65,11 @@ class Job:
         values = self.context.execution["parameters"] or {}
         if unknown := values.keys() - task.parameters.keys():
             log.warning("%s ignores parameters that it does not declare: %s", self.name, ", ".join(sorted(unknown)))
-        arguments = {name: one.decode(values[name]) for name, one in task.parameters.items() if name in values}
+        arguments = task._arguments(values)
         try:
             self.thread_id = threading.get_ident()
             self.context.raise_if_cancelled()
+            self.has_started = True
             result = task.function(self.context, **arguments)
         finally:
             with self.lock:
@@ -93,16 +95,16 @@ class Job:
         reason = self.context.cancel_reason
         if reason and isinstance(error, Cancelled | asyncio.CancelledError):
             log.warning("%s stopped: %s", self.name, reason)
+            if reason == "shutdown":
+                return {"outcome": "interrupted" if self.has_started else "not_started"}
             # The cluster records a timeout or a lost attempt by itself.
             return {"outcome": "failed", "error": "cancelled"} if reason == "cancelled" else None
         log.error("%s failed", self.name, exc_info=error)
-        message = str(error) if isinstance(error, Failure) else "".join(traceback.format_exception_only(error))
-        completion: dict[str, Any] = {
-            "outcome": "failed",
-            "error": truncate(message.strip() or "failed", ERROR_BYTES_MAX),
-        }
+        completion: dict[str, Any] = {"outcome": "failed", "error": truncate(error_text(error), ERROR_BYTES_MAX)}
         if isinstance(error, Failure):
             completion |= {"retry_after": error.retry_after, "failed_items": error.failed_items}
+        if isinstance(error, PermanentError):
+            completion["failure"] = PERMANENT_FAILURE
         return completion
 
     def cancel(self, reason: CancelReason) -> None:

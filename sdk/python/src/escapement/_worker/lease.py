@@ -1,15 +1,18 @@
-"""One attempt in the sidecar: its heartbeats, progress and completion."""
+"""One attempt in the sidecar: which heartbeats, output and completion are due, and what their responses mean.
 
-import threading
+The sidecar's lock guards every method except `send_progress`.
+"""
+
+import math
 import time
-import uuid
 from collections.abc import Callable
 from typing import Any
 
 from .._client import Client
-from .._encoding import truncate
-from .._errors import ApiError, EscapementError
+from .._encoding import encode, truncate
+from .._errors import PERMANENT_FAILURE, ApiError, EscapementError
 from ..models import Leased
+from .channel import Receipt, is_refusal
 from .output import Output
 
 # Bounds how long a cancellation takes to reach the job.
@@ -20,7 +23,13 @@ RETRY_SECONDS = 0.25
 FLUSH_SECONDS_MAX = 15
 # A new leader renews every lease, so a result is worth sending long after the lease seems to have expired.
 COMPLETE_SECONDS_MAX = 600
+# A load balancer that alternates between nodes could rewind an upload forever.
+REWINDS_MAX = 10
 ERROR_BYTES_MAX = 4096
+
+
+def heartbeat_interval(lease_seconds: float) -> float:
+    return min(lease_seconds / 5, HEARTBEAT_SECONDS_MAX)
 
 
 def _is_stale(error: EscapementError) -> bool:
@@ -28,125 +37,161 @@ def _is_stale(error: EscapementError) -> bool:
 
 
 class Lease:
-    def __init__(
-        self,
-        execution: Leased,
-        seconds: float,
-        client: Client,
-        heartbeat_client: Client,
-        send: Callable[[str, object], None],
-    ) -> None:
+    def __init__(self, execution: Leased, seconds: float, send: Callable[[str, object], None]) -> None:
+        now = time.monotonic()
+        self.execution = execution
         self.id = execution["id"]
-        self.token = execution["lease_token"]
+        self.token = {"lease_token": execution["lease_token"]}
         self.seconds = seconds
-        self.client = client
-        self.heartbeat_client = heartbeat_client
         self.send = send
-        self.output = Output(client, self.id, self.token)
+        self.output = Output()
+        self.lines_to_upload = 0
+        self.rewinds = 0
+        self.skips_output = False
         self.progress: Any = None
         self.sent_progress: Any = None
         self.completion: Any = None
-        self.finished = threading.Event()
-        self.released = threading.Event()
+        self.completions_sent = 0
+        self.finished_at: float | None = None
+        self.heartbeat_due = now + heartbeat_interval(seconds)
+        self.report_due = now + REPORT_SECONDS
+        self.has_started = False
+        self.is_lost = False
+        self.is_released = False
         self.warnings: set[str] = set()
-        self.extend(time.monotonic(), execution["lease_ms"])
+        self.extend(now, execution["lease_ms"])
 
-    def extend(self, since: float, milliseconds: int) -> None:
-        self.expires = since + milliseconds / 1000
-        # The cluster shortens a lease only to end it at the attempt's timeout.
-        self.ends_at_timeout = milliseconds < round(self.seconds * 1000)
+    def start(self) -> None:
+        self.has_started, self.finished_at, self.completion = True, None, None
+        self.send("start", self.execution)
 
-    def receive(self, kind: str, value: Any) -> None:
-        if kind == "line":
-            self.output.append(*value)
-        elif kind == "progress":
-            self.progress = value
-        else:
-            self.completion = value
-            self.finished.set()
+    def finish(self, completion: Any) -> None:
+        """Without a completion the lease expires, which requeues the execution and uses up no retry."""
+        self.completion = completion
+        self.finished_at = self.report_due = time.monotonic()
+
+    def finished_for(self, seconds: float) -> bool:
+        return self.finished_at is not None and time.monotonic() - self.finished_at >= seconds
 
     def warn(self, message: str) -> None:
         if message not in self.warnings:
             self.warnings.add(message)
             self.send("warning", f"execution {self.id}: {message}")
 
-    def run(self) -> None:
-        threading.Thread(target=self.send_heartbeats).start()
-        threading.Thread(target=self.watch_expiry).start()
-        while not self.finished.wait(REPORT_SECONDS):
-            if not self.released.is_set():
-                self.flush()
-        self.complete()
-        self.released.set()
+    def extend(self, since: float, milliseconds: int) -> None:
+        self.expires = since + milliseconds / 1000
+        # The cluster shortens a lease only to end it at the attempt's timeout.
+        self.ends_at_timeout = milliseconds < round(self.seconds * 1000)
 
     def lose(self) -> None:
-        is_timeout = self.ends_at_timeout and time.monotonic() > self.expires - HEARTBEAT_SECONDS_MAX
-        self.send("cancel", "timeout" if is_timeout else "lease_lost")
+        if self.finished_at is None and not self.is_lost:
+            self.is_lost = True
+            is_timeout = self.ends_at_timeout and time.monotonic() > self.expires - HEARTBEAT_SECONDS_MAX
+            self.send("cancel", "timeout" if is_timeout else "lease_lost")
 
-    def watch_expiry(self) -> None:
-        """Stops the job on time, even while a heartbeat hangs."""
-        while not self.finished.wait(max(0, self.expires - time.monotonic())):
-            if time.monotonic() >= self.expires:
-                self.lose()
-                return
-
-    def send_heartbeats(self) -> None:
-        delay = interval = min(self.seconds / 5, HEARTBEAT_SECONDS_MAX)
-        while not self.released.wait(delay):
-            sent = time.monotonic()
-            try:
-                extension = self.heartbeat_client.extend_lease(self.id, {"lease_token": self.token})
-            except EscapementError as error:
-                if _is_stale(error):
-                    self.lose()
-                    self.released.set()
-                else:
-                    self.warn(f"heartbeat failed, retrying: {error}")
-                delay = min(RETRY_SECONDS, interval) if error.retryable else interval
-                continue
-            self.extend(sent, extension["lease_ms"])
-            delay = interval
-            if extension["cancel"]:
+    def on_heartbeat(self, sent: float, receipt: Receipt) -> None:
+        delay = heartbeat_interval(self.seconds)
+        if receipt.error is None:
+            self.extend(sent, receipt.heartbeat["lease_ms"])
+            if receipt.heartbeat["cancel"]:
                 self.send("cancel", "cancelled")
+        elif _is_stale(receipt.error):
+            self.lose()
+            delay = math.inf
+        else:
+            self.warn(f"heartbeat failed, retrying: {receipt.error}")
+            delay = min(RETRY_SECONDS, delay) if receipt.error.retryable else delay
+        self.heartbeat_due = time.monotonic() + delay
 
-    def send_progress(self) -> None:
-        if self.progress is not self.sent_progress:
-            progress = self.progress
-            self.client.report_progress(self.id, progress | {"lease_token": self.token})
-            self.sent_progress = progress
+    @property
+    def has_progress(self) -> bool:
+        return self.progress is not self.sent_progress
 
-    def flush(self) -> bool:
-        """Sends output and progress. Returns False if it should be tried again."""
-        is_done = True
-        for name, send in (("progress", self.send_progress), ("output", self.output.send)):
-            try:
-                send()
-            except EscapementError as error:
-                is_done = is_done and not error.retryable
-                if not _is_stale(error):
-                    self.warn(f"cannot send {name}: {error}")
-        return is_done
+    def send_progress(self, client: Client) -> None:
+        progress = self.progress
+        try:
+            client.report_progress(self.id, progress | self.token)
+        except EscapementError as error:
+            if not _is_stale(error):
+                self.warn(f"cannot send progress: {error}")
+            if error.retryable:
+                return
+        self.sent_progress = progress
 
-    def complete(self) -> None:
-        started, key = time.monotonic(), str(uuid.uuid4())
-        while (elapsed := time.monotonic() - started) < COMPLETE_SECONDS_MAX:
+    def report(self, bytes_max: int) -> tuple[dict[str, Any], int]:
+        """Returns the parts of the next report, which may be none, and their size."""
+        is_finished = self.finished_at is not None
+        self.report_due = time.monotonic() + (RETRY_SECONDS if is_finished else REPORT_SECONDS)
+        if self.finished_for(COMPLETE_SECONDS_MAX):
+            self.warn("gave up reporting the outcome")
+            self.is_released = True
+            return {}, 0
+        if is_finished:
             self.output.recheck()
-            if self.flush() or elapsed > FLUSH_SECONDS_MAX:
-                # Without a completion the lease expires, which requeues the execution and uses up no retry.
-                if self.completion is None:
-                    return
-                try:
-                    self.client.complete_attempt(
-                        self.id, self.completion | {"lease_token": self.token}, idempotency_key=key
-                    )
-                    return
-                except EscapementError as error:
-                    self.warn(f"cannot report the outcome: {error}")
-                    status = error.status if isinstance(error, ApiError) else 503
-                    if status in (400, 413, 422) and self.completion.keys() != {"outcome", "error"}:
-                        message = truncate(f"the job's outcome was rejected: {error}", ERROR_BYTES_MAX)
-                        self.completion, key = {"outcome": "failed", "error": message}, str(uuid.uuid4())
-                    elif status < 500 and not error.retryable:
-                        return
-            time.sleep(RETRY_SECONDS)
-        self.warn("gave up reporting the outcome")
+        # Lines that arrive during the upload wait for the next interval, or each would cause a request.
+        self.lines_to_upload = len(self.output.lines)
+        lines, size = ([], 0) if self.skips_output else self.output.batch(bytes_max)
+        parts = {"output": self.token | {"from": self.output.stored, "lines": lines}} if lines else {}
+        is_last = self.skips_output or self.output.stored + len(lines) == len(self.output.lines)
+        # The cluster refuses progress and output after the completion.
+        if is_finished and is_last and (not self.has_progress or self.finished_for(FLUSH_SECONDS_MAX)):
+            if self.completion is not None:
+                parts["completion"] = self.completion | self.token
+                size += len(encode(self.completion))
+                self.completions_sent += 1
+            elif not lines:
+                self.is_released = True
+        self.skips_output = False
+        return parts, size
+
+    def on_report(self, report: dict[str, Any], receipt: Receipt, *, is_repeated: bool) -> None:
+        if receipt.completed:
+            self.is_released = True
+        elif "output" in report and receipt.output is None and receipt.error:
+            self.on_output_error(receipt.error)
+        elif "completion" in report and receipt.error:
+            self.on_completion_error(receipt.error, is_repeated=is_repeated)
+        elif receipt.output:
+            self.on_output(report["output"], receipt.output["stored"])
+
+    def on_output(self, upload: dict[str, Any], stored: int) -> None:
+        self.output.stored = stored
+        self.rewinds += stored <= upload["from"]
+        if self.rewinds > REWINDS_MAX:
+            self.rewinds = 0
+            self.on_output_error(EscapementError("no progress: a load balancer must keep a worker on one node"))
+        elif stored < self.lines_to_upload or (self.finished_at is not None and stored < len(self.output.lines)):
+            self.report_due = 0
+        else:
+            self.rewinds = 0
+            self.is_released = self.finished_at is not None and self.completion is None
+
+    def on_output_error(self, error: EscapementError) -> None:
+        if not _is_stale(error):
+            self.warn(f"cannot send output: {error}")
+        if self.finished_for(FLUSH_SECONDS_MAX if error.retryable else 0):
+            self.skips_output, self.report_due = True, 0
+
+    def on_completion_error(self, error: EscapementError, *, is_repeated: bool) -> None:
+        is_invalid = isinstance(error, ApiError) and error.status in (400, 413, 422)
+        outcome = self.completion["outcome"]
+        if is_invalid and not self.has_started:
+            # An older node cannot take the job back, and an expired lease would lose one that runs at most once.
+            self.start()
+        elif is_invalid and outcome in ("interrupted", "not_started"):
+            self.warn("this node cannot take jobs back, so the lease has to expire")
+            self.is_released = True
+        elif is_invalid and self.completion.keys() - {"outcome", "error", "failure"}:
+            self.warn(f"cannot report the outcome: {error}")
+            message = truncate(f"the job's outcome was rejected: {error}", ERROR_BYTES_MAX)
+            # A job whose result is too large has done its work, and must not run again.
+            failure = PERMANENT_FAILURE if outcome == "succeeded" else self.completion.get("failure")
+            self.finish({"outcome": "failed", "error": message, "failure": failure})
+        elif is_invalid and self.completion.get("failure") == PERMANENT_FAILURE:
+            self.warn("this cluster knows no permanent failures, so the job may be retried")
+            self.finish({**self.completion, "failure": None})
+        else:
+            # A repeated completion is stale if the first one arrived.
+            if not (_is_stale(error) and (is_repeated or self.completions_sent > 1)):
+                self.warn(f"cannot report the outcome: {error}")
+            self.is_released = is_refusal(error)

@@ -1,26 +1,16 @@
-"""Uploads an attempt's output. All lines are kept, because the next node has none of them after a failover."""
+"""An attempt's output. All lines are kept, because the next node has none of them after a failover."""
 
 from datetime import UTC, datetime
 from typing import Any
 
-from .._client import Client
 from .._encoding import encode
-from .._errors import EscapementError
 
 OUTPUT_BYTES_MAX = 8 * 1024 * 1024
-# A load balancer that alternates between nodes could rewind an upload forever.
-REWINDS_MAX = 10
 BATCH_LINES_MAX = 1000
-BATCH_BYTES_MAX = 512 * 1024
 
 
 class Output:
-    """One thread may append while another sends."""
-
-    def __init__(self, client: Client, execution_id: str, lease_token: str) -> None:
-        self.client = client
-        self.execution_id = execution_id
-        self.lease_token = lease_token
+    def __init__(self) -> None:
         self.lines: list[tuple[Any, int]] = []
         self.bytes = 0
         self.stored = 0
@@ -37,21 +27,14 @@ class Output:
 
     def recheck(self) -> None:
         """Repeats the last line with the next upload, which shows whether the current node has the earlier ones."""
-        self.stored = max(0, self.stored - 1)
+        self.stored = max(0, min(self.stored, len(self.lines) - 1))
 
-    def send(self) -> None:
-        count, rewinds = len(self.lines), 0
-        while (start := self.stored) < count:
-            batch, batch_bytes = [], 0
-            for line, size in self.lines[start : start + BATCH_LINES_MAX]:
-                batch.append(line)
-                batch_bytes += size
-                if batch_bytes > BATCH_BYTES_MAX:
-                    break
-            response = self.client.append_output(
-                self.execution_id, {"lease_token": self.lease_token, "from": start, "lines": batch}
-            )
-            self.stored = response["stored"]
-            rewinds += self.stored <= start
-            if rewinds > REWINDS_MAX:
-                raise EscapementError("the upload makes no progress: a load balancer must keep a worker on one node")
+    def batch(self, bytes_max: int) -> tuple[list[Any], int]:
+        """Returns the next lines to upload and their size, which exceeds `bytes_max` by at most one line."""
+        batch, batch_bytes = [], 0
+        for line, size in self.lines[self.stored : self.stored + BATCH_LINES_MAX]:
+            batch.append(line)
+            batch_bytes += size
+            if batch_bytes > bytes_max:
+                break
+        return batch, batch_bytes

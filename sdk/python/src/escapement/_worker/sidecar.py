@@ -1,8 +1,15 @@
-"""The main loop of the child process: leases executions while slots are free."""
+"""The child process: leases executions while slots are free, and sends their reports in batches.
+
+Polls, reports and heartbeats have a thread each, so that neither a long poll nor a large upload delays a heartbeat.
+A busy worker does not poll: the request that completes jobs also leases their successors.
+
+Invariant: running jobs and slots that are reserved for a request in flight never exceed the concurrency.
+"""
 
 import functools
 import itertools
 import json
+import math
 import os
 import queue
 import random
@@ -16,13 +23,19 @@ from typing import Any
 
 from .._client import Client
 from .._errors import ApiError, EscapementError
-from ..models import Leased, LeaseRequest
-from .lease import Lease
+from ..models import Leased
+from .channel import REPORTS_MAX, Channel, Receipt, is_refusal
+from .lease import COMPLETE_SECONDS_MAX, REPORT_SECONDS, RETRY_SECONDS, Lease, heartbeat_interval
 
 # A shutdown waits for the current poll, because aborting it could drop an execution that was just leased.
 POLL_WAIT = "2s"
 POLL_RETRY_SECONDS_MAX = 3.0
 LEASES_PER_POLL_MAX = 100
+# Half of the limit for a body, which leaves room for the last report and for the fields around each.
+BATCH_BYTES_MAX = 512 * 1024
+# Output of several jobs that is due within this time shares a request. A completion never waits.
+BATCH_SECONDS = 0.05
+EXPIRY_CHECK_SECONDS = 0.1
 PARENT_CHECK_SECONDS = 1
 
 
@@ -33,8 +46,13 @@ class Sidecar:
         self.client = Client(**options)
         # A node that hangs must leave time to reach another one within the lease.
         self.lease_client = Client(**options | {"timeout": min(config["lease"] / 3, self.client._connection.timeout)})
+        self.worker = {"worker": config["name"], "lease": f"{round(config['lease'] * 1000)}ms"}
+        self.attempts = itertools.count(1)
         self.leases: dict[int, Lease] = {}
-        self.changed = threading.Condition()
+        self.reserved = 0
+        self.lock = threading.RLock()
+        self.slot_freed = threading.Condition(self.lock)
+        self.job_finished = threading.Condition(self.lock)
         self.draining = threading.Event()
         self.outbox: queue.Queue[bytes] = queue.Queue()
 
@@ -45,31 +63,53 @@ class Sidecar:
     def write_messages(self) -> None:
         while True:
             sys.stdout.buffer.write(self.outbox.get())
-            sys.stdout.buffer.flush()
+            if self.outbox.empty():
+                sys.stdout.buffer.flush()
             self.outbox.task_done()
 
     def read_messages(self) -> None:
         for line in sys.stdin.buffer:
             kind, attempt, value = json.loads(line)
-            if kind == "drain":
-                self.draining.set()
-            elif lease := self.leases.get(attempt):
-                lease.receive(kind, value)
+            with self.lock:
+                self.receive(kind, self.leases.get(attempt), value)
         os._exit(1)
 
+    def receive(self, kind: str, lease: Lease | None, value: Any) -> None:
+        if kind == "drain":
+            self.draining.set()
+        elif lease and kind == "line":
+            lease.output.append(*value)
+        elif lease and kind == "progress":
+            lease.progress = value
+        elif lease:
+            lease.finish(value)
+            self.job_finished.notify()
+
+    def free_slots(self, completing: int = 0) -> int:
+        free = self.config["concurrency"] - len(self.leases) + completing - self.reserved
+        return int(max(0, min(free, LEASES_PER_POLL_MAX)))
+
+    def accept(self, executions: list[Leased], slots: int) -> None:
+        """Starts the executions that a request has leased for its reserved slots."""
+        self.reserved -= slots
+        for execution in executions:
+            attempt = next(self.attempts)
+            lease = Lease(execution, self.config["lease"], functools.partial(self.send, attempt=attempt))
+            self.leases[attempt] = lease
+            if self.draining.is_set():
+                lease.finish({"outcome": "not_started"})
+                self.job_finished.notify()
+            else:
+                lease.start()
+
     def poll(self, slots: int) -> list[Leased]:
-        request: LeaseRequest = {
-            "worker": self.config["name"],
-            "max": min(slots, LEASES_PER_POLL_MAX),
-            "lease": f"{round(self.config['lease'] * 1000)}ms",
-            "wait": POLL_WAIT,
-        }
+        request: Any = self.worker | {"max": slots, "wait": POLL_WAIT}
         key, delay, reported = str(uuid.uuid4()), 0.1, set()
         while not self.draining.is_set():
             try:
                 return self.lease_client.lease_executions(self.config["queue"], request, idempotency_key=key)["items"]
             except EscapementError as error:
-                if isinstance(error, ApiError) and error.status < 500 and not error.retryable:
+                if isinstance(error, ApiError) and is_refusal(error):
                     self.send("refused", [error.status, error.problem])
                     self.draining.set()
                 elif str(error) not in reported:
@@ -79,27 +119,109 @@ class Sidecar:
             delay = min(2 * delay, POLL_RETRY_SECONDS_MAX)
         return []
 
-    def hold(self, attempt: int) -> None:
-        self.leases[attempt].run()
-        with self.changed:
-            del self.leases[attempt]
-            self.changed.notify()
-
     def work(self) -> None:
-        attempts = itertools.count(1)
         while not self.draining.is_set():
-            with self.changed:
-                slots = self.changed.wait_for(lambda: self.config["concurrency"] - len(self.leases))
-            for execution in self.poll(slots):
-                attempt = next(attempts)
-                send = functools.partial(self.send, attempt=attempt)
-                self.leases[attempt] = Lease(execution, self.config["lease"], self.client, self.lease_client, send)
-                send("start", execution)
-                threading.Thread(target=self.hold, args=[attempt]).start()
-        with self.changed:
-            self.changed.wait_for(lambda: not self.leases)
+            with self.lock:
+                slots = self.slot_freed.wait_for(self.free_slots)
+                self.reserved += slots
+            executions = self.poll(slots)
+            with self.lock:
+                self.accept(executions, slots)
+        with self.lock:
+            self.slot_freed.wait_for(lambda: not self.leases and not self.reserved)
         self.outbox.join()
         os._exit(0)
+
+    def send_reports(self) -> None:
+        channel = Channel(self.client, self.config["queue"], self.config["concurrency"])
+        while True:
+            due = self.wait_for_reports()
+            # `exchange` has no part for progress.
+            with_progress = [lease for lease in due if lease.has_progress]
+            list(channel.threads.map(lambda lease: lease.send_progress(self.client), with_progress))
+            with self.lock:
+                batch = _batch(due)
+                # A completion that had to be repeated keeps its slot, which bounds the unreported results.
+                completing = sum("completion" in report and lease.completions_sent == 1 for lease, report in batch)
+                slots = self.free_slots(completing) if completing and not self.draining.is_set() else 0
+                self.reserved += slots
+            executions = self.deliver(channel, batch, slots) if batch else []
+            with self.lock:
+                self.leases = {attempt: lease for attempt, lease in self.leases.items() if not lease.is_released}
+                self.accept(executions, slots)
+                if self.free_slots():
+                    self.slot_freed.notify()
+
+    def wait_for_reports(self) -> list[Lease]:
+        with self.lock:
+            while True:
+                now = time.monotonic()
+                if due := [lease for lease in self.leases.values() if lease.report_due <= now]:
+                    return sorted(due, key=lambda lease: lease.report_due)[:REPORTS_MAX]
+                soonest = min((lease.report_due for lease in self.leases.values()), default=math.inf)
+                # Waking at least this often also finds the leases that were added meanwhile.
+                self.job_finished.wait(min(max(soonest - now, BATCH_SECONDS), REPORT_SECONDS))
+
+    def deliver(self, channel: Channel, batch: list[tuple[Lease, dict[str, Any]]], slots: int) -> list[Leased]:
+        """Repeats the request unchanged until it gets a response, because a lost one may have held leases."""
+        request = self.worker | {"max": slots, "reports": [report for _, report in batch]}
+        key, deadline, is_repeated = str(uuid.uuid4()), time.monotonic() + COMPLETE_SECONDS_MAX, False
+        while time.monotonic() < deadline:
+            try:
+                receipts, executions = channel.exchange(request, key)
+            except EscapementError as error:
+                batch[0][0].warn(f"cannot report, retrying: {error}")
+                is_repeated = True
+                time.sleep(RETRY_SECONDS)
+                continue
+            with self.lock:
+                for (lease, report), receipt in zip(batch, receipts, strict=True):
+                    lease.on_report(report, receipt, is_repeated=is_repeated)
+            return executions
+        return []
+
+    def send_heartbeats(self) -> None:
+        channel = Channel(self.lease_client, self.config["queue"], self.config["concurrency"])
+        interval = heartbeat_interval(self.config["lease"])
+        while True:
+            with self.lock:
+                leases = sorted(self.leases.values(), key=lambda lease: lease.heartbeat_due)[:REPORTS_MAX]
+            sent = time.monotonic()
+            if (delay := leases[0].heartbeat_due - sent if leases else interval) > 0:
+                time.sleep(min(delay, interval))
+                continue
+            # Heartbeats that are due soon are sent early, so that they share the request.
+            due = [lease for lease in leases if lease.heartbeat_due <= sent + interval / 2]
+            reports = [{"id": lease.id, "heartbeat": lease.token} for lease in due]
+            try:
+                receipts, _ = channel.exchange(self.worker | {"reports": reports})
+            except EscapementError as error:
+                receipts = [Receipt(error=error)] * len(due)
+            with self.lock:
+                for lease, receipt in zip(due, receipts, strict=True):
+                    lease.on_heartbeat(sent, receipt)
+
+    def watch_expiry(self) -> None:
+        """Stops jobs on time, even while a heartbeat hangs."""
+        while True:
+            time.sleep(EXPIRY_CHECK_SECONDS)
+            with self.lock:
+                for lease in self.leases.values():
+                    if time.monotonic() >= lease.expires:
+                        lease.lose()
+
+
+def _batch(due: list[Lease]) -> list[tuple[Lease, dict[str, Any]]]:
+    """Takes the reports that fit into one request. The other leases stay due."""
+    batch, bytes_left = [], BATCH_BYTES_MAX
+    for lease in due:
+        if bytes_left <= 0:
+            break
+        parts, size = lease.report(bytes_left)
+        if parts:
+            batch.append((lease, {"id": lease.id} | parts))
+            bytes_left -= size
+    return batch
 
 
 def _crash(failure: threading.ExceptHookArgs) -> None:
@@ -117,7 +239,14 @@ def main() -> None:
     threading.excepthook = _crash
     parent = os.getppid()
     sidecar = Sidecar(json.loads(sys.stdin.buffer.readline())[2])
-    for loop in (sidecar.read_messages, sidecar.write_messages, sidecar.work):
+    for loop in (
+        sidecar.read_messages,
+        sidecar.write_messages,
+        sidecar.work,
+        sidecar.send_reports,
+        sidecar.send_heartbeats,
+        sidecar.watch_expiry,
+    ):
         threading.Thread(target=loop).start()
     # A process that a job forked can keep the pipe open after the runner has died.
     while os.getppid() == parent:

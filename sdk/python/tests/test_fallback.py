@@ -1,0 +1,83 @@
+"""Older nodes and lost responses, played by a scripted server."""
+
+import json
+
+import pytest
+
+from escapement import App, JobFailed
+from escapement._worker.channel import Channel
+from escapement._worker.sidecar import Sidecar, _batch
+
+NOT_FOUND = (404, {"code": "not_found", "detail": "no such route"})
+INVALID = (422, {"code": "invalid", "detail": "unknown"})
+SUCCEEDED = {"outcome": "succeeded", "result": 1}
+
+
+def execution(status, result=None):
+    return 200, {"id": "e", "status": status, "result": result, "error": None, "reason": None, "attempts": []}
+
+
+def test_an_older_node_gets_single_starts_and_polls(server):
+    task = App("old", address=server.url, token="t").task(name="job")(lambda ctx: None)
+    server.responses += [(200, {"id": "t"}), NOT_FOUND, execution("queued"), execution("skipped")]
+    with pytest.raises(JobFailed, match="skipped") as failed:
+        task.run_many([{}, {}])
+    server.responses += [INVALID, execution("running"), execution("succeeded", 3)]
+    assert [job.result() for job in failed.value.started] == [3]
+
+
+class Worker:
+    """A sidecar with one lease, whose reports the test sends one request at a time."""
+
+    def __init__(self, server, *, is_draining=False):
+        self.server = server
+        connection = {"address": server.url, "token": "t"}
+        self.sidecar = Sidecar({"queue": "q", "name": "w", "connection": connection, "concurrency": 1, "lease": 30})
+        self.channel = Channel(self.sidecar.client, "q", 1)
+        if is_draining:
+            self.sidecar.draining.set()
+        with self.sidecar.lock:
+            self.sidecar.accept([{"id": "e", "lease_token": "1", "lease_ms": 30_000}], 0)
+        self.lease = self.sidecar.leases[1]
+
+    def report(self, *responses):
+        self.server.responses += responses
+        self.sidecar.deliver(self.channel, _batch([self.lease]), 1)
+        assert not self.server.responses
+        requests = [self.server.requests.get_nowait() for _ in responses]
+        return [(headers["Idempotency-Key"], json.loads(body)) for headers, body in requests]
+
+
+def receipt(**fields):
+    return 200, {"reports": [{"id": "e", "completed": False, **fields}], "items": []}
+
+
+def test_an_exchange_is_repeated_unchanged_and_output_is_sent_again_to_a_node_that_lacks_it(server):
+    worker = Worker(server)
+    for text in "abc":
+        worker.lease.output.append("stdout", text)
+    worker.report(receipt(output={"stored": 3}))
+    worker.lease.finish(SUCCEEDED)
+    lost, repeated = worker.report(None, receipt(output={"stored": 0}))
+    assert lost == repeated and not worker.lease.is_released
+    [(_, request)] = worker.report(receipt(output={"stored": 3}, completed=True))
+    assert [line["text"] for line in request["reports"][0]["output"]["lines"]] == ["a", "b", "c"]
+    assert worker.lease.is_released
+
+
+def test_an_older_node_gets_output_and_then_the_completion(server):
+    worker = Worker(server)
+    worker.lease.output.append("stdout", "a")
+    worker.report(NOT_FOUND, (200, {"stored": 1}))
+    worker.lease.finish(SUCCEEDED)
+    _, (_, completion) = worker.report((200, {"stored": 1}), (200, {}))
+    assert completion == SUCCEEDED | {"lease_token": "1"} and worker.lease.is_released
+
+
+def test_a_job_that_an_older_node_cannot_take_back_runs_or_is_left_to_expire(server):
+    worker = Worker(server, is_draining=True)
+    _, (_, completion) = worker.report(NOT_FOUND, INVALID)
+    assert completion["outcome"] == "not_started" and worker.lease.has_started
+    worker.lease.finish({"outcome": "interrupted"})
+    worker.report(INVALID)
+    assert worker.lease.is_released
