@@ -54,6 +54,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("PUT", "/api/scheduled-tasks/{id}", "admin", 404, TASK),
     ("DELETE", "/api/scheduled-tasks/{id}", "admin", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/run", "operator", 404, ""),
+    ("POST", "/api/scheduled-tasks/{id}/runs", "operator", 404, r#"{"runs": [{}]}"#),
     ("POST", "/api/scheduled-tasks/{id}/pause", "operator", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/resume", "operator", 404, ""),
     ("GET", "/api/scheduled-tasks/{id}/next", "viewer", 404, ""),
@@ -221,6 +222,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("POST", "/api/dead-letters/retry", "operator", 200, ""),
     ("GET", "/api/workers", "viewer", 200, ""),
     ("POST", "/api/workers/{queue}/lease", "operator", 200, r#"{"worker": "w", "max": 5}"#),
+    ("POST", "/api/workers/{queue}/exchange", "operator", 200, r#"{"worker": "w", "max": 5}"#),
     ("GET", "/api/audit/events", "admin", 200, ""),
     ("GET", "/api/audit/chains", "admin", 200, ""),
     ("GET", "/api/audit/checkpoint", "admin", 200, ""),
@@ -363,13 +365,17 @@ fn no_endpoint_lets_a_tenant_read_or_change_another_tenants_data() {
         for private in [HIDDEN, task, held, failed] {
             assert!(!reply.body.contains(private), "{method} {pattern} leaks {private}: {}", reply.body);
         }
-        let is_list = *method == "GET" && *pattern != "/api/workers" || pattern.ends_with("/lease");
+        let is_list = *method == "GET" && *pattern != "/api/workers" || pattern.starts_with("/api/workers/");
         let kind = reply.header("Content-Type").unwrap_or_default();
         if is_list && *status == 200 && kind.starts_with("application/json") {
             let found = &reply.json()["items"];
             assert!(found.is_null() || *found == json!([]), "{method} {pattern}: {found}");
         }
     }
+    let completion = json!({ "lease_token": resources.token, "outcome": "failed" });
+    let exchange = json!({ "worker": "w", "reports": [{ "id": held, "completion": completion }] });
+    let exchanged = writer.post("/api/workers/suites/exchange", &exchange).expect(200);
+    assert_eq!(exchanged["reports"][0]["error"]["status"], 404);
     assert_eq!(reader.get("/api/executions/status")["running"], 0);
     assert_eq!(reader.get("/api/schedules/forecast")["tasks"], 0);
     assert_eq!(reader.get("/api/statistics")["total"]["executions"], 0);
