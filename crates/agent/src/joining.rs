@@ -21,6 +21,8 @@ use super::settings::host_name;
 pub(crate) const KEY_FILE: &str = "agent.key";
 /// The key while the cluster has not confirmed it.
 const PENDING_KEY_FILE: &str = "agent.key.pending";
+/// Earlier releases read the key's file whole, so its checksum has a file of its own.
+const CHECKSUM_FILE: &str = "agent.key.checksum";
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay after the first failed join. It doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
@@ -37,10 +39,30 @@ fn read_key(path: &Path) -> Result<Option<AgentKey>, Failure> {
     }
 }
 
+/// Writes the checksum if there is none. It only explains a rejection, so the agent also starts if that fails.
+fn matches_checksum(data: &Path, key: &AgentKey) -> bool {
+    let (path, checksum) =
+        (data.join(CHECKSUM_FILE), format!("{:08x}", crc32c::crc32c(key.expose().as_bytes())));
+    if let Ok(stored) = std::fs::read(&path) {
+        return stored == checksum.as_bytes();
+    }
+    if let Err(error) = write_secret(&path, checksum.as_bytes()) {
+        tracing::warn!(%error, "cannot write {CHECKSUM_FILE}");
+    }
+    true
+}
+
 /// Returns the agent's key, and the token if it has yet to join with it.
 pub(crate) fn load_key(config: &AgentConfig) -> Result<(AgentKey, Option<JoinTokenText>), Failure> {
     let data = &config.data;
     if let Some(key) = read_key(&data.join(KEY_FILE))? {
+        if !matches_checksum(data, &key) {
+            // An earlier release may have replaced the key, so the cluster decides.
+            tracing::error!(
+                "{KEY_FILE} does not match {CHECKSUM_FILE}: if the cluster does not know this agent, the key is damaged, and the \
+                 agent must be revoked and join again"
+            );
+        }
         if let Some(name) = config.name.as_ref().filter(|name| **name != key.name) {
             let message = format!("{} belongs to the agent `{}`, not `{name}`", data.display(), key.name);
             return Err(Failure::stopped(message).advise("omit --name, or use another data directory"));
@@ -98,10 +120,25 @@ pub(crate) async fn join(
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(RETRY_DELAY_MAX);
     }
+    // It is that of an earlier key, if there is one.
+    let _ = std::fs::remove_file(data.join(CHECKSUM_FILE));
+    matches_checksum(data, key);
     let path = data.join(KEY_FILE);
     std::fs::rename(data.join(PENDING_KEY_FILE), &path)
         .and_then(|()| std::fs::File::open(data)?.sync_all())
         .map_err(|error| Failure::file("write", &path, &error))?;
     tracing::info!(tenant = key.tenant, name = key.name, "joined the cluster");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_has_changed_does_not_match_its_checksum() {
+        let data = tempfile::tempdir().unwrap();
+        let [key, other] = [(); 2].map(|()| AgentKey::generate("acme", "web-1", &SystemEntropy));
+        assert_eq!([&key, &other, &key].map(|key| matches_checksum(data.path(), key)), [true, false, true]);
+    }
 }
