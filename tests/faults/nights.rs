@@ -132,11 +132,12 @@ fn thousands_of_missed_occurrences_are_one_event_with_a_range_and_a_count() {
         let events = items(&outage.api().get(&format!("/api/scheduled-tasks/{task}/events?limit=1000")));
         let missed: Vec<&Value> =
             events.iter().filter(|event| event["type"] == "TaskMissed").map(|event| &event["data"]).collect();
-        assert_eq!(missed.len(), 1, "{missed:?}");
+        // One more occurrence can leave the misfire window while the range is being committed.
+        let counts: Vec<i64> = missed.iter().map(|it| it["count"].as_i64().expect("a count")).collect();
+        assert!(matches!(counts[..], [count] | [count, 1] if count > 10_000), "{missed:?}");
         let first = millis(&missed[0]["first"]);
-        let last = millis(&missed[0]["last"]);
-        let count = missed[0]["count"].as_i64().expect("a count");
-        assert!(count > 10_000 && count == (last - first) / 1_000 + 1, "{missed:?}");
+        let last = millis(&missed[missed.len() - 1]["last"]);
+        assert!(counts.iter().sum::<i64>() == (last - first) / 1_000 + 1, "{missed:?}");
         // The occurrences just before and after the range ran, and none within it did.
         let fired = fired();
         let has_fired = |instant: i64| fired.contains(&instant);
