@@ -61,7 +61,7 @@ pub(crate) fn task(every_ms: u64, takes_ms: u64, fails_per_mille: u64, hosts: Ho
 }
 
 /// The tasks that short simulations rely on: long jobs that outlast a partition, bound and unbound, a rollout
-/// that often reaches its failure limit, a frequent job on each host, and one that always outlasts its timeout.
+/// that often reaches its failure limit, a frequent job on each host, a rollout that stalls, and a job that always outlasts its timeout.
 pub(crate) fn fixed() -> Vec<Definition> {
     let each = Hosts { run: RunOn::Each, wait: Some(Span::seconds(10)), ..Hosts::default() };
     let rollout = Hosts {
@@ -77,7 +77,13 @@ pub(crate) fn fixed() -> Vec<Definition> {
         },
         task(5_000, 15_000, 0, each.clone()),
         task(4_000, 400, 300, rollout),
-        task(3_000, 300, 0, each),
+        task(3_000, 300, 0, each.clone()),
+        task(
+            7_000,
+            2_000,
+            0,
+            Hosts { batch: vec![BatchSize::Hosts(2)], wait: Some(Span::seconds(30)), ..each },
+        ),
         Definition { timeout: Span::seconds(1), ..task(9_000, 5_000, 0, Hosts::default()) },
     ]
 }

@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 51] = [
+    pub const ALL: [(&str, Self); 52] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -70,6 +70,7 @@ impl Plant {
         ("host-blocks-others", Self::Program(Bug::HostBlocksOthers)),
         ("unenforced-timeout", Self::Program(Bug::UnenforcedTimeout)),
         ("followed-clock-jump", Self::Program(Bug::FollowedClockJump)),
+        ("trusted-ledger-copy", Self::Program(Bug::TrustedLedgerCopy)),
         ("fired-lent-occurrence", Self::Program(Bug::FiredLentOccurrence)),
         ("unjournaled-lent-start", Self::Program(Bug::UnjournaledLentStart)),
         ("dropped-returned-occurrence", Self::Program(Bug::DroppedReturnedOccurrence)),

@@ -382,3 +382,9 @@ fn a_timeout_that_is_left_to_the_host_is_found() {
 fn a_host_that_follows_a_jump_of_its_clock_is_found() {
     check_found(Plant::Program(Bug::FollowedClockJump), Profile::Offline, 2, &["lent-decision"]);
 }
+
+#[test]
+#[ignore = "long"]
+fn a_host_that_trusts_a_copy_of_its_ledger_is_found() {
+    check_found(Plant::Program(Bug::TrustedLedgerCopy), Profile::Offline, 1, &["lent-once", "lent-outcome"]);
+}

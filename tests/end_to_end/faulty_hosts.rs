@@ -16,7 +16,7 @@ use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until, within};
 
 /// Receives the default events.
-fn notified(api: &Api) -> Target {
+pub(crate) fn notified(api: &Api) -> Target {
     let receiver = Target::start();
     let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } }).to_string();
     api.send("PUT", "/api/notifications/team", &[], Some(&rule)).expect(201);
@@ -24,7 +24,7 @@ fn notified(api: &Api) -> Target {
 }
 
 #[track_caller]
-fn await_message(receiver: &Target, event: &str) -> String {
+pub(crate) fn await_message(receiver: &Target, event: &str) -> String {
     eventually(event, || receiver.calls().into_iter().map(|call| call.body).find(|body| body.contains(event)))
 }
 
@@ -102,6 +102,30 @@ fn a_dead_host_holds_up_no_other_and_its_attempt_can_be_ended() {
     run_cli(&api, &["execution", "cancel", &stuck, "--force"], None).expect(0);
     assert_eq!(execution(&api, &stuck)["status"], "cancelled");
     assert_eq!(job.starts().len(), 1);
+}
+
+#[test]
+fn a_dead_host_holds_up_a_workflow_in_batches_only_for_lost_after() {
+    let (_cluster, api, mut agents) = fleet(2);
+    let job = CountingJob::new();
+    let line = format!("[ \"$1\" = web-2 ] || {{ {}; }}", job.script("0.1", 1));
+    let action =
+        json!({ "type": "process", "program": "/bin/sh", "args": ["-c", line, "sh", "{{matrix.host}}"] });
+    let task = api.create_id(&json!({
+        "name": "rollout",
+        "trigger": every_second(),
+        "hosts": { "run": "each", "batch": [1] },
+        "lost_after": "5s",
+        "steps": { "patch": { "action": action }, "check": { "needs": ["patch"], "action": action } },
+    }));
+    job.await_progress();
+    agents[0].process.kill();
+    let failed = || executions(&api, &task).into_iter().filter(|run| run["status"] == "failed");
+    until("two runs have given up on the dead host", || failed().count() >= 2);
+    let first = text(&failed().min_by_key(|run| text(run, "id")).expect("a run"), "id");
+    let hosts = items(&api.get(&format!("/api/executions?run_id={first}")));
+    let status = |host: &str| hosts.iter().find(|step| step["host"] == host).map(|step| text(step, "status"));
+    assert_eq!([status("web-1"), status("web-2")], [Some("lost".into()), Some("succeeded".into())]);
 }
 
 #[test]

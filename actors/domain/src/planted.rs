@@ -107,6 +107,8 @@ pub enum Bug {
     FollowedClockJump,
     /// The cluster leaves `timeout` to the host.
     UnenforcedTimeout,
+    /// A host starts lent occurrences from a copy of its ledger.
+    TrustedLedgerCopy,
 }
 
 #[cfg(feature = "planted")]

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::instance::{Instance, InstanceReport, LentStarts};
+use escapement_domain::agent::instance::{Instance, InstanceReport};
 use escapement_domain::limits::LABEL_BYTES_MAX;
 use escapement_domain::timestamp::Span;
 
@@ -33,7 +33,9 @@ fn as_line(text: &str) -> Arc<str> {
 impl OwnInstance {
     pub(super) fn new(supervisors: Arc<dyn Supervisors>, id: u64) -> Self {
         let started = Span(u64::try_from(supervisors.now().as_millis()).unwrap_or(u64::MAX));
-        let instance = Instance::new(id, supervisors.lock(), started, as_line(&supervisors.description()));
+        let mut instance =
+            Instance::new(id, supervisors.lock(), started, as_line(&supervisors.description()));
+        instance.origin = supervisors.origin();
         Self { supervisors, instance, probe: 0, obstacle: None, next_check: Duration::ZERO }
     }
 
@@ -41,7 +43,7 @@ impl OwnInstance {
         self.obstacle.is_some()
     }
 
-    pub(super) fn report(&mut self, lent_starts: Vec<LentStarts>) -> InstanceReport {
+    pub(super) fn report(&mut self) -> InstanceReport {
         let now = self.supervisors.now();
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
@@ -50,7 +52,6 @@ impl OwnInstance {
         let mut report = InstanceReport::of(self.instance.clone());
         report.probe = self.probe;
         report.obstacle.clone_from(&self.obstacle);
-        report.lent_starts = lent_starts;
         report
     }
 

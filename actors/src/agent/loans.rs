@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::agent::borrowed::Borrowed;
-use escapement_domain::agent::instance::{LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
+use escapement_domain::agent::instance::{InstanceReport, LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
 use escapement_domain::agent::loan::LentDecision;
 use escapement_domain::agent::protocol::{
     Assignment, AttemptId, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX,
@@ -42,6 +42,8 @@ pub(super) struct Loans {
     clock: Arc<dyn Clock>,
     report: watch::Receiver<AgentReport>,
     entries: Mutex<BTreeMap<TaskId, Borrowed>>,
+    /// The starts that the last response has shown to be repetitions.
+    repeated: Mutex<Vec<LentStarts>>,
     /// When the ledger was read, on the monotonic clock.
     loaded_at: Duration,
     time: Mutex<SteadyTime>,
@@ -60,12 +62,18 @@ impl Loans {
             let decode = |bytes: Vec<u8>| {
                 codec::decode::<Borrowed, MESSAGE_BYTES_MAX>("a loan", &bytes).map_err(io::Error::other)
             };
-            let entry = bytes.and_then(decode).unwrap_or_else(|error| {
+            let mut entry = bytes.and_then(decode).unwrap_or_else(|error| {
                 tracing::error!(%task, %error, "cannot read a loan; the task does not run until the cluster responds");
                 Borrowed::empty(task, clock.now())
             });
+            entry.restart(clock.now());
             (task, entry)
         };
+        if ledger.is_copy() {
+            tracing::warn!(
+                "the data directory is a copy, so no offline schedule runs until the cluster responds"
+            );
+        }
         let entries = Mutex::new(ledger.load().into_iter().map(read).collect());
         let (loaded_at, exchanged, decided) = (clock.monotonic(), Notify::new(), Notify::new());
         let time = Mutex::new(SteadyTime::new(clock.now(), loaded_at));
@@ -76,6 +84,7 @@ impl Loans {
             clock,
             report,
             entries,
+            repeated: Mutex::default(),
             loaded_at,
             time,
             paused_until,
@@ -110,8 +119,11 @@ impl Loans {
         *self.paused_until.lock() = self.clock.monotonic() + Duration::from(RESPONSE_TIMEOUT);
     }
 
-    pub(super) fn lent_starts(&self) -> Vec<LentStarts> {
-        self.entries.lock().values().filter_map(Borrowed::lent_starts).take(LENT_STARTS_MAX).collect()
+    /// Adds the starts that another instance may also have made.
+    pub(super) fn add_starts(&self, report: &mut InstanceReport) {
+        report.lent_starts =
+            self.entries.lock().values().filter_map(Borrowed::lent_starts).take(LENT_STARTS_MAX).collect();
+        report.repeated = self.repeated.lock().iter().copied().take(LENT_STARTS_MAX).collect();
     }
 
     /// The reports of all loans, with at most `outcomes_max` outcomes together.
@@ -124,9 +136,14 @@ impl Loans {
         self.entries.lock().values().map(report).collect()
     }
 
-    /// Whether there is an outcome to report or a loan to return.
+    /// Whether there is an outcome or a repetition to report, or a loan to return.
     pub(super) fn has_news(&self) -> bool {
-        self.entries.lock().values().any(|entry| entry.has_outcomes() || entry.report(0).returned.is_some())
+        !self.repeated.lock().is_empty()
+            || self
+                .entries
+                .lock()
+                .values()
+                .any(|entry| entry.has_outcomes() || entry.report(0).returned.is_some())
     }
 
     /// The attempts that the cluster does not know yet.
@@ -152,12 +169,21 @@ impl Loans {
         *self.paused_until.lock() = Duration::ZERO;
         let mut entries = self.entries.lock();
         let mut omitted = std::mem::take(&mut *entries);
-        let mut stored = Ok(());
+        let (mut stored, mut repeated, is_copy) = (Ok(()), Vec::new(), self.is_copy());
         for assignment in loans {
             let task = assignment.task;
             let before = omitted.remove(&task).unwrap_or_else(|| self.new_entry(task));
             let mut entry = before.clone();
-            let mut is_changed = entry.follow(assignment);
+            if let Some(starts) = entry.confirm(&assignment, self.now()) {
+                tracing::error!(%task, starts.count, "the ledger was outdated, so occurrences may have run twice");
+                repeated.push(starts);
+            }
+            if is_copy {
+                entry.assume_started(self.now());
+            }
+            // A restart must not withhold outcomes that were reported.
+            let mut is_changed = is_copy || (entry.has_outcomes() && entry != before);
+            is_changed |= entry.follow(assignment);
             is_changed |= has_cluster_time && entry.rewind(self.now());
             for attempt in attempts.iter().filter(|attempt| attempt.exclusive_task == Some(task)) {
                 is_changed |= entry.attempts.insert(attempt.id);
@@ -179,7 +205,12 @@ impl Loans {
                 stored = Err(error);
             }
         }
-        stored
+        *self.repeated.lock() = repeated;
+        stored.and_then(|()| if is_copy { self.ledger.adopt() } else { Ok(()) })
+    }
+
+    fn is_copy(&self) -> bool {
+        self.ledger.is_copy() && !planted::has(Bug::TrustedLedgerCopy)
     }
 
     /// Decides each lent occurrence when it is due. Never returns.
@@ -197,6 +228,10 @@ impl Loans {
         let pause = self.paused_until.lock().saturating_sub(self.clock.monotonic());
         if !pause.is_zero() {
             return Some(pause);
+        }
+        // Its original may have started any of the occurrences, or returned them.
+        if self.is_copy() {
+            return Some(SLEEP_MAX);
         }
         let delay_of = |(task, entry): (&TaskId, &mut Borrowed)| {
             if let Err(error) = self.decide(*task, entry) {

@@ -79,6 +79,10 @@ pub trait Supervisors: Send + Sync + 'static {
     fn lock(&self) -> Option<u64> {
         None
     }
+    /// Identifies the journal and its machine across boots. A copy has another, where the host can tell.
+    fn origin(&self) -> Option<u64> {
+        None
+    }
     /// Where an administrator finds this process.
     fn description(&self) -> String {
         "an unnamed process".into()
@@ -113,5 +117,16 @@ pub trait Ledger: Send + Sync + 'static {
     /// The time before which it has no record. The default is for a ledger that cannot be lost.
     fn created_at(&self) -> Timestamp {
         Timestamp::MIN
+    }
+    /// Whether it was copied from another directory or machine, and has not been adopted since.
+    fn is_copy(&self) -> bool {
+        false
+    }
+    /// Records durably that a copy is up to date.
+    ///
+    /// # Errors
+    /// It is still a copy.
+    fn adopt(&self) -> io::Result<()> {
+        Ok(())
     }
 }

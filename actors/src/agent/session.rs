@@ -114,7 +114,8 @@ impl Session {
     }
 
     pub(super) fn request(&mut self, report: AgentReport) -> HostRequest {
-        let instance = self.instance.report(self.loans.lent_starts());
+        let mut instance = self.instance.report();
+        self.loans.add_starts(&mut instance);
         let mut request = HostRequest::from(self.sync_request(report));
         request.instance = Some(instance);
         request.accepts = self.offers.iter().filter(|(_, it)| it.is_accepting).map(|(id, _)| *id).collect();
@@ -275,6 +276,12 @@ impl Session {
         self.supervisors.attempts().iter().any(|local| local.end.is_none() && is_of_task(local.id))
     }
 
+    /// Whether an attempt that the cluster has given up still runs. It may be an earlier occurrence of any task.
+    fn is_killing(&self) -> bool {
+        let is_running = |id| self.supervisors.attempts().iter().any(|it| it.id == id && it.end.is_none());
+        self.stopping.iter().any(|id| !self.known.contains_key(id) && is_running(*id))
+    }
+
     /// `is_accepted` is `None` if the cluster knows no acceptances.
     fn follow(
         &mut self,
@@ -307,6 +314,7 @@ impl Session {
         let Some(Offer { order, is_accepting }) = offer else { return true };
         // The cluster granted it without knowing of a lent attempt, or an earlier attempt is still being killed.
         if exclusive_task.is_some_and(|task| self.runs_task(task))
+            || self.is_killing()
             || journal.range((id.0, 0)..=(id.0, u64::MAX)).next().is_some()
         {
             // It is accepted once, so that it is not withdrawn meanwhile.

@@ -211,6 +211,9 @@ impl Reason {
             Self::Lost(RequeueCause::TooManyLosses { .. }) => {
                 "too many attempts were lost (retry.max_losses)"
             }
+            Self::Lost(RequeueCause::Stalled { .. }) => {
+                "its host was silent for longer than lost_after, and the next run was waiting"
+            }
             Self::Lost(_) => "its worker was lost and the task is delivered at most once",
             Self::LostOnLoan(_) => {
                 "it was lent to its host (offline), which reported no result; it may have run, so it is not repeated"

@@ -177,7 +177,9 @@ impl LeaseActor {
         if self.recording_contact {
             return;
         }
-        let findings = self.dependencies.machine.read(|replica| self.contact.lock().sweep(replica, now));
+        let wall_clock = self.dependencies.clock.now();
+        let findings =
+            self.dependencies.machine.read(|replica| self.contact.lock().sweep(replica, now, wall_clock));
         if let Some((silent, online)) = findings.outage {
             tracing::warn!(
                 silent,

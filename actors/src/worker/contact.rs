@@ -7,12 +7,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::agent::instance::{Acceptance, InstanceRequest, RESPONSE_TIMEOUT};
+use escapement_domain::agent::instance::{
+    Acceptance, InstanceRequest, RESPONSE_TIMEOUT, STALLS_PER_COMMAND_MAX,
+};
 use escapement_domain::agent::protocol::AttemptId;
 use escapement_domain::agent::{AgentId, AgentRequest};
 use escapement_domain::codec::Since;
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
+use escapement_domain::timestamp::Timestamp;
 
 /// How long an agent is silent before it is offline.
 const OFFLINE_AFTER: Duration = Duration::from_secs(60);
@@ -68,6 +72,7 @@ pub(super) struct Findings {
     silent: Vec<AttemptId>,
     reached: Vec<AttemptId>,
     unaccepted: Vec<AttemptId>,
+    stalled: Vec<ExecutionId>,
     /// The numbers of overdue and of online agents, if an outage has just begun.
     pub(super) outage: Option<(usize, usize)>,
 }
@@ -78,6 +83,7 @@ impl Findings {
         let online = self.online.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         let reached = self.reached.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         let unaccepted = self.unaccepted.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
+        let stalled = self.stalled.chunks(STALLS_PER_COMMAND_MAX);
         online
             .map(|changes| AgentRequest::SetOnline(changes.to_vec()))
             .chain(
@@ -85,6 +91,7 @@ impl Findings {
             )
             .chain(silence_requests(&self.silent))
             .chain(reached.map(|ids| AgentRequest::SetContact { silent: Vec::new(), reached: ids.to_vec() }))
+            .chain(stalled.map(|ids| AgentRequest::Instance(InstanceRequest::EndStalls(ids.to_vec()), Since)))
             .collect()
     }
 }
@@ -114,7 +121,7 @@ impl ContactTable {
     }
 
     /// Syncs the table with the state. Returns each change of condition repeatedly, until the state records it.
-    pub(super) fn sweep(&mut self, replica: &Replica, now: Duration) -> Findings {
+    pub(super) fn sweep(&mut self, replica: &Replica, now: Duration, wall_clock: Timestamp) -> Findings {
         if now < self.next_sweep {
             return Findings::default();
         }
@@ -133,7 +140,8 @@ impl ContactTable {
             // The state does not record the connection of a revoked agent.
             (id, (!agent.is_revoked).then_some(agent.is_online), attempts)
         });
-        let findings = self.check(agents, now);
+        let findings =
+            Findings { stalled: replica.stalled_runs(wall_clock).collect(), ..self.check(agents, now) };
         if self.agents.len() > replica.agents().iter().len() {
             self.agents.retain(|id, _| replica.agents().get(id).is_some());
         }
@@ -212,7 +220,7 @@ impl Contact {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::{ExecutionId, TenantId};
+    use escapement_domain::identifier::TenantId;
 
     use super::*;
 

@@ -265,12 +265,25 @@ impl AttemptFiles {
         }
     }
 
-    /// Reads the copy with a checksum, or else the plain one. Also returns whether one of them is damaged.
+    /// Reads the copy with a checksum, or else the plain one if the rest of the damaged copy confirms it. Also
+    /// returns whether one of them is damaged.
     fn read_either(&self, name: &str) -> io::Result<(Vec<u8>, bool)> {
-        let plain = fs::read(self.directory.join(name));
-        match read_checked(&self.directory.join(format!("{name}.checked"))) {
-            Ok(checked) => Ok((checked.clone(), plain.is_ok_and(|plain| plain != checked))),
-            Err(error) => Ok((plain?, error.kind() != io::ErrorKind::NotFound)),
+        let (plain, path) =
+            (fs::read(self.directory.join(name)), self.directory.join(format!("{name}.checked")));
+        let error = match read_checked(&path) {
+            Ok(checked) => return Ok((checked.clone(), plain.is_ok_and(|plain| plain != checked))),
+            Err(error) => error,
+        };
+        let (plain, damaged) = (plain?, fs::read(path).unwrap_or_default());
+        let expected = with_checksum(&plain);
+        let ((checksum, bytes), (expected_checksum, _)) =
+            (damaged.split_at(damaged.len().min(4)), expected.split_at(4));
+        // A power failure leaves a copy that is empty or short.
+        let is_torn = damaged.iter().all(|byte| *byte == 0) || expected.starts_with(&damaged);
+        if is_torn || checksum == expected_checksum || bytes == plain {
+            Ok((plain, error.kind() != io::ErrorKind::NotFound))
+        } else {
+            Err(error)
         }
     }
 
@@ -355,6 +368,9 @@ pub(crate) mod tests {
         files.write_end(&AgentEnd::Lost).unwrap();
         assert_eq!(files.deadline(), Some(Duration::from_secs(5)));
         assert_eq!(files.end().unwrap(), Some((AgentEnd::Lost, false)));
+        fs::write(files.directory.join("deadline"), "6000").unwrap();
+        fs::write(files.directory.join("deadline.checked"), "both 7000").unwrap();
+        assert_eq!(files.deadline(), None);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::agent::Ledger;
 use escapement_actors::ports::Clock as _;
@@ -12,15 +13,23 @@ use escapement_node::clock::SystemClock;
 use escapement_security::write_secret;
 
 use super::journal::{PRIVATE, create_directory, read_checked, with_checksum};
+use super::origin::origin_of;
 
 /// The file with the time at which the ledger was created.
 const CREATED_FILE: &str = "created";
+/// The file with the ledger's origin, which a copy does not match.
+const ORIGIN_FILE: &str = "origin";
 
 /// The [`Ledger`] of a real host.
 #[derive(Debug)]
 pub struct DiskLedger {
     directory: PathBuf,
     created_at: Timestamp,
+    is_copy: AtomicBool,
+}
+
+fn origin_bytes(directory: &Path) -> [u8; 8] {
+    origin_of(directory).unwrap_or(0).to_le_bytes()
 }
 
 impl DiskLedger {
@@ -30,7 +39,14 @@ impl DiskLedger {
         create_directory(&directory, PRIVATE)?;
         let created = directory.join(CREATED_FILE);
         let stored = fs::read_to_string(&created).ok().and_then(|text| Timestamp::parse(&text).ok());
-        let ledger = Self { directory, created_at: stored.unwrap_or_else(|| SystemClock.now()) };
+        let origin = fs::read(directory.join(ORIGIN_FILE)).ok();
+        let is_copy = origin.as_ref().is_some_and(|origin| *origin != origin_bytes(&directory)).into();
+        let ledger = Self { directory, created_at: stored.unwrap_or_else(|| SystemClock.now()), is_copy };
+        if origin.is_none()
+            && let Err(error) = ledger.adopt()
+        {
+            tracing::warn!(%error, "cannot record the origin of the ledger, so its copies are not recognized");
+        }
         if stored.is_none() {
             write_secret(&created, ledger.created_at.to_string().as_bytes())?;
         }
@@ -40,7 +56,7 @@ impl DiskLedger {
         Ok(ledger)
     }
 
-    /// Other names are [`CREATED_FILE`] and temporary files.
+    /// Other names are [`CREATED_FILE`], [`ORIGIN_FILE`] and temporary files.
     fn tasks(&self) -> io::Result<Vec<TaskId>> {
         let names: io::Result<Vec<_>> =
             fs::read_dir(&self.directory)?.map(|it| Ok(it?.file_name())).collect();
@@ -71,6 +87,16 @@ impl Ledger for DiskLedger {
 
     fn created_at(&self) -> Timestamp {
         self.created_at
+    }
+
+    fn is_copy(&self) -> bool {
+        self.is_copy.load(Ordering::Relaxed)
+    }
+
+    fn adopt(&self) -> io::Result<()> {
+        write_secret(&self.directory.join(ORIGIN_FILE), &origin_bytes(&self.directory))?;
+        self.is_copy.store(false, Ordering::Relaxed);
+        Ok(())
     }
 }
 

@@ -14,6 +14,7 @@ mod joining;
 mod journal;
 mod ledger;
 mod options;
+mod origin;
 mod process_identity;
 mod run;
 #[doc(hidden)]

@@ -17,7 +17,6 @@ use escapement_actors::agent::{LocalAttempt, Supervisors};
 use escapement_actors::ports::{AttemptFailure, Clock as _};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
-use escapement_domain::record::Hash;
 use escapement_executor::ProcessDefaults;
 use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
@@ -30,6 +29,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::inputs::{InputSource, stage};
 use super::journal::{AttemptFiles, Journal, Supervision};
+use super::origin::{origin_of, short_hash};
 use super::process_identity::ProcessIdentity;
 use super::settings::{HostSettings, host_name};
 use super::spool::{SpoolReader, SpoolWriter, read_artifacts};
@@ -360,8 +360,11 @@ impl Supervisors for DiskSupervisors {
 
     fn lock(&self) -> Option<u64> {
         let (device, inode) = self.0.journal.inode().ok()?;
-        let digest = Hash::of(format!("{} {device} {inode}", self.0.boot_id).as_bytes());
-        digest.0.first_chunk().copied().map(u64::from_le_bytes)
+        short_hash(&format!("{} {device} {inode}", self.0.boot_id))
+    }
+
+    fn origin(&self) -> Option<u64> {
+        origin_of(self.0.journal.root())
     }
 
     fn description(&self) -> String {

@@ -68,7 +68,7 @@ fn instance_data(fact: &InstanceFact) -> Value {
             let starts = duplicate.lent_starts.iter().map(|it| {
                 json!({ "task_id": it.task.to_string(), "first": it.first.to_string(), "last": it.last.to_string(), "count": it.count })
             });
-            json!({ "instance": duplicate.current, "refused": duplicate.refused.description, "lent_starts": Value::from_iter(starts) })
+            json!({ "instance": duplicate.current, "refused": duplicate.refused.as_ref().map(|it| &it.description), "lent_starts": Value::from_iter(starts) })
         }
         _ => json!({}),
     }

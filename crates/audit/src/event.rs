@@ -472,6 +472,7 @@ fn requeue_cause(cause: RequeueCause) -> Value {
         RequeueCause::LeaseExpired { token } => json!({ "cause": "lease_expired", "fencing_token": token }),
         RequeueCause::HandedBack { token } => json!({ "cause": "handed_back", "fencing_token": token }),
         RequeueCause::NotStarted { token } => json!({ "cause": "not_started", "fencing_token": token }),
+        RequeueCause::Stalled { token, .. } => json!({ "cause": "stalled", "fencing_token": token }),
         RequeueCause::TooManyLosses { token, losses, .. } => {
             json!({ "cause": "too_many_losses", "fencing_token": token, "losses": losses })
         }

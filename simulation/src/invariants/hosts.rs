@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::agent::{AgentEvent, BatchSize, Hosts, Labels};
-use escapement_domain::event::{Event, SkipReason};
+use escapement_domain::event::{Event, RequeueCause, SkipReason};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -53,6 +53,7 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut model = HostModel { witnessed, ..HostModel::default() };
     evidence.records.iter().for_each(|record| model.read(record, evidence.committed_at(record)));
     model.found.extend(super::independent::violations(evidence));
+    model.found.extend(super::stalls::violations(evidence));
     model.found
 }
 
@@ -156,6 +157,10 @@ impl HostModel<'_> {
             }
             Event::TaskRequeued { execution, cause, .. } => {
                 self.lose(&hosts, *execution, cause.lost_token(), at)
+            }
+            // *independent* checks its loss.
+            Event::TaskLost { execution, cause: RequeueCause::Stalled { .. }, .. } => {
+                self.end(&hosts, *execution, event)
             }
             Event::TaskLost { execution, cause, .. } => {
                 self.lose(&hosts, *execution, cause.lost_token(), at);

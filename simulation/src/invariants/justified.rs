@@ -270,6 +270,10 @@ fn check_hold(
     let rivals = task.competing().count();
     let fits = match task.rules.overlap {
         Overlap::Allow => !held,
+        // It waits behind a rollout that has stalled.
+        Overlap::Skip if task.definition.hosts.as_ref().is_some_and(|it| it.is_each()) => {
+            held == (rivals > 0)
+        }
         Overlap::Skip => held == (rivals > 0) && (is_backfill || regular().next().is_none()),
         // Executions that had not started were already cancelled. Running ones are waited for.
         Overlap::QueueOne | Overlap::QueueAll | Overlap::CancelRunning => held == (rivals > 0),

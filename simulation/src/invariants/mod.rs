@@ -40,6 +40,7 @@ mod retried;
 mod run_origins;
 mod served;
 pub(crate) mod shards;
+mod stalls;
 #[cfg(test)]
 mod tampering;
 mod task_history;

@@ -121,8 +121,11 @@ impl RetryState {
             }
             Event::TaskFailed { ended, cause, .. } => self.give_up(Some(ended), *cause),
             Event::TaskTimedOut { ended, cause, .. } => self.give_up(ended.as_ref(), *cause),
-            // The invariant `losses` checks these.
-            Event::TaskLost { cause: RequeueCause::TooManyLosses { .. }, .. } => Ok(()),
+            // The invariants `losses` and `independent` check these.
+            Event::TaskLost {
+                cause: RequeueCause::TooManyLosses { .. } | RequeueCause::Stalled { .. },
+                ..
+            } => Ok(()),
             Event::TaskLost { .. } => (self.rules.delivery == Delivery::AtMostOnce)
                 .then_some(())
                 .ok_or_else(|| "ends an at-least-once execution".to_owned()),

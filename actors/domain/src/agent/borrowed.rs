@@ -2,6 +2,9 @@
 //!
 //! Invariant: no occurrence at or before `handled` ever starts, and `handled` decreases only when the host's clock was
 //! ahead. The occurrences that may have started by that clock never start again.
+//!
+//! After a restart, the entry may be from a snapshot of the host. New outcomes are therefore withheld until the cluster has
+//! responded: if it already has one of them, another instance has reported it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -40,6 +43,9 @@ pub struct Borrowed {
     /// The pending occurrences that may have started early, each with its decision and fencing token.
     #[serde(with = "Since::<23>")]
     early: BTreeMap<Timestamp, (LentDecision, u64)>,
+    /// From a restart until the cluster responds: the first occurrence that was pending, and the time of the restart.
+    #[serde(with = "Since::<23>")]
+    unconfirmed: Option<(Timestamp, Timestamp)>,
 }
 
 /// The start of a lent occurrence.
@@ -70,7 +76,41 @@ impl Borrowed {
             outcomes: VecDeque::new(),
             attempts: BTreeSet::new(),
             early: BTreeMap::new(),
+            unconfirmed: None,
         }
+    }
+
+    /// Marks an entry that was read from the ledger. [`Borrowed::confirm`] must precede the next [`Borrowed::follow`].
+    pub fn restart(&mut self, now: Timestamp) {
+        let first = self.unconfirmed.map(|(first, _)| first).or(self.pending.front().map(|it| it.at));
+        self.unconfirmed = first.map(|first| (first, now));
+    }
+
+    /// Compares the entry with the cluster's. If it is outdated, returns the starts that may have been repetitions.
+    pub fn confirm(&mut self, assignment: &LoanAssignment, now: Timestamp) -> Option<LentStarts> {
+        // The clock may have been ahead at the restart.
+        let (first, restarted_at) = self.unconfirmed.take().map(|(first, at)| (first, at.min(now)))?;
+        let is_settled =
+            |at| assignment.loan != self.loan || assignment.first_pending.is_none_or(|pending| at < pending);
+        if !is_settled(first) {
+            return None;
+        }
+        let is_repeated = |at: &Timestamp| *at >= first && (*at <= restarted_at || is_settled(*at));
+        let repeated = self.summary(self.started().map(|(at, _)| at).filter(is_repeated));
+        // The other instance may have started what this one has skipped.
+        for (outcome, _) in self.outcomes.iter_mut().filter(|(it, _)| (first..=restarted_at).contains(&it.at))
+        {
+            if outcome.decision != LentDecision::Started {
+                outcome.decision = LentDecision::Unknown;
+            }
+        }
+        self.assume_started(restarted_at);
+        repeated
+    }
+
+    /// Treats the occurrences up to `until` as ones that another instance may have started.
+    pub fn assume_started(&mut self, until: Timestamp) {
+        self.handled = self.handled.max(until);
     }
 
     /// Applies what the cluster says about the task's loan. Returns whether the change must be stored.
@@ -120,12 +160,15 @@ impl Borrowed {
     #[must_use]
     pub fn report(&self, outcomes_max: usize) -> LoanReport {
         let is_done = self.pending.is_empty() && self.outcomes.is_empty();
+        let outcomes = self.outcomes.iter().take(outcomes_max).map(|(outcome, _)| *outcome);
         LoanReport {
             task: self.task,
             loan: self.loan,
             until: self.until,
             is_recalled: self.recalled_at.is_some(),
-            outcomes: self.outcomes.iter().take(outcomes_max).map(|(outcome, _)| *outcome).collect(),
+            outcomes: outcomes
+                .take_while(|it| self.unconfirmed.is_none_or(|(first, _)| it.at < first))
+                .collect(),
             // Without terms, it may lack occurrences from before the recall.
             returned: self
                 .recalled_at
@@ -148,8 +191,12 @@ impl Borrowed {
     /// A summary of those starts, if there are any.
     #[must_use]
     pub fn lent_starts(&self) -> Option<LentStarts> {
-        let (first, last) = (self.started().next()?.0, self.started().last()?.0);
-        let count = u32::try_from(self.started().count()).unwrap_or(u32::MAX);
+        self.summary(self.started().map(|(at, _)| at))
+    }
+
+    fn summary(&self, mut starts: impl Iterator<Item = Timestamp>) -> Option<LentStarts> {
+        let first = starts.next()?;
+        let (last, count) = starts.fold((first, 1), |(_, count), at| (at, count + 1));
         Some(LentStarts { task: self.task, first, last, count })
     }
 
@@ -291,6 +338,25 @@ mod tests {
         assert_eq!(borrowed.decide(hour(2), false), Some(LentDecision::Started));
         assert!(borrowed.record(LentDecision::Started, hour(2)).is_none());
         assert_eq!(borrowed.unreported_starts().count(), 2);
+    }
+
+    #[test]
+    fn an_entry_that_is_behind_the_cluster_reports_its_repetitions_and_claims_no_skip() {
+        use LentDecision::{Missed, Started, Unknown};
+        let restarted_at = Timestamp(3 * HOUR + 1);
+        for (first_pending, repeated, decisions) in
+            [(1, None, vec![Missed, Missed, Started]), (2, Some(hour(3)), vec![Unknown, Started])]
+        {
+            let mut borrowed = borrowed();
+            borrowed.restart(restarted_at);
+            decide_due(&mut borrowed, restarted_at, false);
+            assert_eq!(borrowed.report(8).outcomes, []);
+            let response =
+                LoanAssignment { first_pending: Some(hour(first_pending)), terms: None, ..assignment(7) };
+            assert_eq!(borrowed.confirm(&response, restarted_at).map(|it| it.first), repeated);
+            borrowed.follow(response);
+            assert_eq!(Vec::from_iter(borrowed.report(8).outcomes.iter().map(|it| it.decision)), decisions);
+        }
     }
 
     #[test]

@@ -27,6 +27,8 @@ pub const RESPONSE_TIMEOUT: Span = Span::seconds(10);
 pub const KILL_TIMEOUT: Span = Span::seconds(10);
 /// The tasks for which a refused instance reports its lent starts.
 pub const LENT_STARTS_MAX: usize = 16;
+/// The stalled runs that one command ends. Each may have many hosts.
+pub const STALLS_PER_COMMAND_MAX: usize = 8;
 /// The claims of one agent. Further claimants wait.
 const CLAIMS_MAX: usize = 16;
 /// How long a claim is kept when its instance does not return.
@@ -42,6 +44,8 @@ pub struct Instance {
     pub id: u64,
     /// Identifies the lock of its data directory in the current boot of its machine.
     pub lock: Option<u64>,
+    /// Identifies its data directory and its machine across boots.
+    pub origin: Option<u64>,
     /// The time from that boot to its start.
     pub started: Span,
     /// Where an administrator finds it.
@@ -49,10 +53,10 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// An instance with these fields.
+    /// An instance with these fields, and without an origin.
     #[must_use]
     pub fn new(id: u64, lock: Option<u64>, started: Span, description: Arc<str>) -> Self {
-        Self { id, lock, started, description }
+        Self { id, lock, origin: None, started, description }
     }
 
     /// Whether it has acquired the lock that `earlier` held, which has therefore ended.
@@ -75,13 +79,22 @@ pub struct InstanceReport {
     pub obstacle: Option<Arc<str>>,
     /// The lent occurrences that it has started and the cluster has not acknowledged.
     pub lent_starts: Vec<LentStarts>,
+    /// The lent occurrences that it has started from an outdated ledger.
+    pub repeated: Vec<LentStarts>,
 }
 
 impl InstanceReport {
     /// The report of an instance that has nothing more to say.
     #[must_use]
     pub fn of(instance: Instance) -> Self {
-        Self { instance, probe: 0, is_stopping: false, obstacle: None, lent_starts: Vec::new() }
+        Self {
+            instance,
+            probe: 0,
+            is_stopping: false,
+            obstacle: None,
+            lent_starts: Vec::new(),
+            repeated: Vec::new(),
+        }
     }
 }
 
@@ -113,6 +126,8 @@ pub enum InstanceRequest {
     Withdraw(Vec<AttemptId>),
     /// An administrator cancels an execution without waiting for its hosts.
     Abandon(ExecutionId),
+    /// Runs wait only for silent hosts, and hold up other runs.
+    EndStalls(Vec<ExecutionId>),
 }
 
 /// What happened to the instances of an agent.
@@ -129,7 +144,7 @@ pub enum InstanceFact {
     Unresponsive,
     /// The current instance has repeated this probe.
     Responded(u64),
-    /// A claimant was refused, because the current instance is alive.
+    /// A claimant was refused because the current instance is alive, or the current one started from outdated data.
     Duplicated(Duplicate),
     /// No claimant has been refused for some time.
     Unique,
@@ -155,27 +170,33 @@ impl InstanceFact {
     }
 }
 
-/// Two instances that were alive together.
+/// Two instances that started from the same data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Duplicate {
     /// The description of the one that continues.
     pub current: Arc<str>,
-    /// The other one.
-    pub refused: Instance,
-    /// The lent occurrences that the refused one has started, and that may therefore have run twice.
+    /// The other one, unless it has ended.
+    pub refused: Option<Instance>,
+    /// The lent occurrences that may have run twice.
     pub lent_starts: Vec<LentStarts>,
 }
 
 impl std::fmt::Display for Duplicate {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { current, refused, lent_starts } = self;
-        write!(formatter, "it runs as {current}, so {} was refused", refused.description)?;
+        match refused {
+            Some(refused) => {
+                write!(formatter, "it runs as {current}, so {} was refused", refused.description)?
+            }
+            None => write!(formatter, "{current} started from an older copy of its data directory")?,
+        }
         for LentStarts { task, first, last, count } in lent_starts {
-            write!(
-                formatter,
-                "; {count} occurrences of task {task} from {first} to {last} may have run on both"
-            )?;
+            match count {
+                1 => write!(formatter, "; the occurrence of task {task} at {first}")?,
+                _ => write!(formatter, "; {count} occurrences of task {task} from {first} to {last}")?,
+            }
+            formatter.write_str(" may have run twice")?;
         }
         Ok(())
     }
@@ -234,6 +255,8 @@ pub struct Instances {
     duplicate: Option<(Timestamp, Duplicate)>,
     /// When an instance last replaced one of another data directory or boot.
     taken_over_at: Option<Timestamp>,
+    /// When an instance last replaced one of another origin, whose supervisors may still run.
+    copied_at: Option<Timestamp>,
 }
 
 impl Instances {
@@ -252,6 +275,11 @@ impl Instances {
     /// When an instance last replaced one whose attempts it may not know.
     pub(crate) fn taken_over_at(&self) -> Option<Timestamp> {
         self.taken_over_at
+    }
+
+    /// When an instance last replaced one whose machine or data directory it does not have.
+    pub(crate) fn copied_at(&self) -> Option<Timestamp> {
+        self.copied_at
     }
 
     /// The last refusal, if it is recent.
@@ -312,7 +340,7 @@ impl Instances {
             Some(claim) if claim.probe == report.probe && known.responded >= claim.probe => {
                 vec![InstanceFact::Duplicated(Duplicate {
                     current: known.current.description.clone(),
-                    refused: report.instance.clone(),
+                    refused: Some(report.instance.clone()),
                     lent_starts: report.lent_starts.clone(),
                 })]
             }
@@ -347,10 +375,17 @@ impl Instances {
         }
         let has_responded = report.probe > self.responded && report.probe <= self.probe;
         let is_unique = self.duplicate.as_ref().is_some_and(|(at, _)| now.since(*at) >= DUPLICATE_LIFETIME);
+        let repeated = Duplicate {
+            current: self.current.description.clone(),
+            refused: None,
+            lent_starts: report.repeated.clone(),
+        };
+        let has_repeated = !report.repeated.is_empty() && self.duplicate() != Some(&repeated);
         let facts = [
             (report.obstacle != self.obstacle).then(|| InstanceFact::Obstacle(report.obstacle.clone())),
             has_responded.then_some(InstanceFact::Responded(report.probe)),
             is_unique.then_some(InstanceFact::Unique),
+            has_repeated.then_some(InstanceFact::Duplicated(repeated)),
         ];
         facts.into_iter().flatten().collect()
     }
@@ -367,11 +402,16 @@ impl Instances {
             let taken_over_at = known
                 .as_ref()
                 .and_then(|it| if current.follows(&it.current) { it.taken_over_at } else { Some(at) });
+            let copied_at = known.as_ref().and_then(|it| {
+                let origins = current.origin.zip(it.current.origin);
+                if origins.is_some_and(|(new, old)| new != old) { Some(at) } else { it.copied_at }
+            });
             // Their incidents stay open until their own ends are recorded.
             let (obstacle, duplicate) = known.map(|it| (it.obstacle, it.duplicate)).unwrap_or_default();
             return Some(Self {
                 current,
                 taken_over_at,
+                copied_at,
                 is_stopped: false,
                 obstacle,
                 probe: 0,
@@ -393,7 +433,9 @@ impl Instances {
             InstanceFact::Unresponsive => (known.probe, known.unresponsive) = (sequence, sequence),
             InstanceFact::Responded(probe) => known.responded = *probe,
             InstanceFact::Duplicated(duplicate) => {
-                known.claims.entry(duplicate.refused.id).and_modify(|claim| claim.is_refused = true);
+                if let Some(claim) = duplicate.refused.as_ref().and_then(|it| known.claims.get_mut(&it.id)) {
+                    claim.is_refused = true;
+                }
                 known.duplicate = Some((at, duplicate.clone()));
             }
             InstanceFact::Unique => known.duplicate = None,
@@ -407,5 +449,6 @@ impl Instances {
         self.claims.values_mut().for_each(|claim| claim.at = back(claim.at));
         self.duplicate.iter_mut().for_each(|(at, _)| *at = back(*at));
         self.taken_over_at = self.taken_over_at.map(back);
+        self.copied_at = self.copied_at.map(back);
     }
 }

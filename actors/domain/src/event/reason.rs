@@ -367,6 +367,13 @@ pub enum RequeueCause {
         /// The format version that added this variant.
         since: Since<16>,
     },
+    /// Its host was silent, and its run held up the next occurrence. Only the cause of a `TaskLost`.
+    Stalled {
+        /// The fencing token of the attempt.
+        token: u64,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl RequeueCause {
@@ -377,9 +384,10 @@ impl RequeueCause {
     #[must_use]
     pub fn lost_token(self) -> Option<u64> {
         match self {
-            Self::WorkerLost { token } | Self::LeaseExpired { token } | Self::TooManyLosses { token, .. } => {
-                Some(token)
-            }
+            Self::WorkerLost { token }
+            | Self::LeaseExpired { token }
+            | Self::TooManyLosses { token, .. }
+            | Self::Stalled { token, .. } => Some(token),
             Self::RetryDue | Self::HandedBack { .. } | Self::NotStarted { .. } => None,
         }
     }

@@ -246,6 +246,17 @@ impl Execution {
         self.binding.as_ref()?.host.as_ref()
     }
 
+    /// The time that its action sets between SIGTERM and SIGKILL. It decodes the definition.
+    #[must_use]
+    pub fn kill_grace(&self) -> Span {
+        self.definition.open_definition().ok().and_then(|it| it.action.kill_grace()).unwrap_or(Span::ZERO)
+    }
+
+    /// Whether it is in its task's backlog.
+    pub(crate) fn is_backlog(&self) -> bool {
+        self.binding.as_ref().is_some_and(|binding| binding.is_backlog)
+    }
+
     /// The agent that holds its running attempt.
     #[must_use]
     pub fn agent(&self) -> Option<AgentId> {

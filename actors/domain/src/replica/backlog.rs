@@ -40,7 +40,7 @@ pub(super) struct Backlogs {
 
 impl Backlogs {
     pub(super) fn opened(&mut self, open: &Execution, has_task: bool) {
-        if open.binding.as_ref().is_some_and(|binding| binding.is_backlog) {
+        if open.is_backlog() {
             let task = (open.tenant, open.task);
             self.by_task.entry(task).or_default().insert(open.id);
             if !has_task {

@@ -36,9 +36,7 @@ impl ApplyContext<'_> {
         let task = self.replica.tasks.get(open.slot).filter(|task| task.id == open.task);
         let cause = match task {
             Some(task) if self.has_disabled_owner(task) => CancelCause::OwnerDisabled { since: Since },
-            None if open.binding.as_ref().is_some_and(|binding| binding.is_backlog) => {
-                CancelCause::TaskDeleted
-            }
+            None if open.is_backlog() => CancelCause::TaskDeleted,
             Some(_) | None => return false,
         };
         let Some(event) = execution_rules::stop(&open, cause) else {

@@ -24,6 +24,9 @@ pub(super) fn reason(record: &Record) -> String {
                 "too many attempts were lost: {losses} (retry.max_losses); the job may be crashing its worker"
             )
         }
+        Event::TaskLost { cause: RequeueCause::Stalled { .. }, .. } => {
+            "its host was silent for longer than lost_after, and the next run was waiting".into()
+        }
         Event::TaskLost { .. } => "its worker was lost, and the task runs at most once".into(),
         Event::TaskMissed { count: 1, .. } => {
             "the scheduled time passed while the task could not be fired".into()

@@ -135,6 +135,7 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
 fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     let next = match task.rules.overlap {
         _ if task.rules.has_timers => "timers fire regardless",
+        Overlap::Skip if open.host().is_some() => "the next occurrence is skipped on this host while it runs",
         Overlap::Skip => "the next occurrence is skipped while it runs",
         Overlap::QueueOne | Overlap::QueueAll => "the next occurrence waits while it runs",
         Overlap::CancelRunning => "the next occurrence cancels it",

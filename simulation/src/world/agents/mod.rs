@@ -13,7 +13,7 @@ mod supervisors;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_actors::agent::{self, AgentDependencies, Supervisors as _};
+use escapement_actors::agent::{self, AgentDependencies, Ledger as _, Supervisors as _};
 use escapement_domain::agent::{AgentId, AgentReport, Labels};
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;
@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use self::clock::HostClock;
 use self::link::{Link, Partition};
 pub(super) use self::supervisors::HostSupervisors;
+use self::supervisors::LedgerEntries;
 use super::World;
 use super::clients::{TENANTS, caller};
 use super::process::Process;
@@ -163,9 +164,9 @@ enum HostFault {
     /// The agent stops gracefully.
     Stop,
     Reboot,
-    /// The host boots from a snapshot that has none of its attempts.
+    /// The host boots with a copy of its data from the agent's last start, and none of its attempts.
     Revert,
-    /// The agent restarts with a damaged ledger.
+    /// The agent restarts with a damaged ledger and journal.
     Damage,
     /// A copy of the agent starts on another machine.
     Clone,
@@ -245,7 +246,7 @@ impl AgentHost {
             let outage = HostOutage { host, from: now, until: now, is_partition: false, is_damage: true };
             self.world.host_outages.borrow_mut().push(outage);
         }
-        let stop = CancellationToken::new();
+        let (stop, snapshot) = (CancellationToken::new(), self.supervisors.snapshot());
         let (world, running) = (self.world.clone(), agent::run(self.dependencies.clone(), stop.clone()));
         let process = Process::start(async move {
             if let Err(reason) = running.await {
@@ -288,7 +289,7 @@ impl AgentHost {
                         self.supervisors.reboot();
                     }
                     match fault {
-                        HostFault::Revert => self.supervisors.revert(),
+                        HostFault::Revert => self.revert(snapshot),
                         HostFault::Damage => self.supervisors.damage(),
                         _ => {}
                     }
@@ -298,8 +299,22 @@ impl AgentHost {
         }
     }
 
-    /// Runs a copy of an agent that the cluster serves. The copy has no loans: one that cannot reach the cluster may start
-    /// them too.
+    /// The host cannot know what has started until it adopts the copy.
+    fn revert(&self, snapshot: LedgerEntries) {
+        self.supervisors.revert(snapshot);
+        let (world, supervisors) = (self.world.clone(), self.supervisors.clone());
+        let (host, from) = (witness_id(self.number), world.context.now());
+        spawn_local(async move {
+            while supervisors.is_copy() {
+                world.pause(RETRY_DELAY_MS).await;
+            }
+            let outage =
+                HostOutage { host, from, until: world.context.now(), is_partition: false, is_damage: true };
+            world.host_outages.borrow_mut().push(outage);
+        });
+    }
+
+    /// Runs a copy of an agent that the cluster serves.
     async fn run_clone(&self, span_ms: u64) {
         let is_served = {
             let home = self.world.home(TENANT);

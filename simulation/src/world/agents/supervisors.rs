@@ -75,8 +75,11 @@ struct Journal {
     entries: BTreeMap<AttemptId, Entry>,
     /// How many chunks each attempt wrote, including forgotten attempts.
     written: BTreeMap<AttemptId, u64>,
-    ledger: BTreeMap<TaskId, Vec<u8>>,
+    ledger: LedgerEntries,
+    is_copy: bool,
 }
+
+pub(super) type LedgerEntries = BTreeMap<TaskId, Vec<u8>>;
 
 struct Entry {
     guard: AttemptGuard,
@@ -110,20 +113,32 @@ impl HostSupervisors {
         }
     }
 
-    /// Another machine with an empty journal.
+    /// Another machine with a copy of the ledger, and an empty journal.
     pub(super) fn cloned(&self) -> Self {
-        let journal = Journal { lock: u64::MAX, ..Journal::default() };
+        let journal =
+            Journal { lock: u64::MAX, ledger: self.snapshot(), is_copy: true, ..Journal::default() };
         Self { disk: Arc::new(Mutex::new(journal)), changed: Arc::default(), ..self.clone() }
     }
 
-    /// Resets the journal to a snapshot from before its attempts.
-    pub(super) fn revert(&self) {
-        self.disk.lock().entries.clear();
+    pub(super) fn snapshot(&self) -> LedgerEntries {
+        self.disk.lock().ledger.clone()
     }
 
-    /// Damages every entry of the ledger.
+    /// Replaces the data directory with a copy from before the attempts in its journal.
+    pub(super) fn revert(&self, snapshot: LedgerEntries) {
+        let mut disk = self.disk.lock();
+        disk.entries.clear();
+        disk.damaged.clear();
+        (disk.ledger, disk.is_copy) = (snapshot, true);
+    }
+
+    /// Damages every entry of the ledger, and every end in the journal.
     pub(super) fn damage(&self) {
         let mut disk = self.disk.lock();
+        disk.entries
+            .values_mut()
+            .filter_map(|entry| entry.end.as_mut())
+            .for_each(|end| *end = AgentEnd::Lost);
         disk.damaged = disk.ledger.keys().copied().collect();
     }
 
@@ -278,6 +293,14 @@ impl Ledger for HostSupervisors {
         disk.damaged.remove(&task);
         disk.ledger.remove(&task);
         Ok(())
+    }
+
+    fn is_copy(&self) -> bool {
+        self.disk.lock().is_copy
+    }
+
+    fn adopt(&self) -> io::Result<()> {
+        self.check().map(|()| self.disk.lock().is_copy = false)
     }
 }
 

@@ -94,6 +94,10 @@ impl ApplyContext<'_> {
                 within_limit(attempts.len())?;
                 attempts.iter().for_each(|id| self.withdraw_unaccepted(*id));
             }
+            InstanceRequest::EndStalls(runs) => {
+                check_limit("stalled runs in one command", runs.len(), instance::STALLS_PER_COMMAND_MAX)?;
+                runs.iter().for_each(|run| self.end_stall(*run));
+            }
             InstanceRequest::Abandon(execution) => return self.abandon(*execution),
         }
         Ok(Accepted::Done)

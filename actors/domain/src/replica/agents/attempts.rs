@@ -1,11 +1,11 @@
 //! Commands on the attempts that agents hold: results, and the loss of contact.
 //!
-//! Invariant: silence never takes an attempt from the host that it is bound to, unless the attempt was cancelled or
-//! the agent revoked.
+//! Invariant: silence never takes an attempt from the host that it is bound to, unless the attempt was cancelled, the
+//! agent revoked, or its run stalled.
 
 use std::sync::Arc;
 
-use crate::agent::instance::{Acceptance, Instances};
+use crate::agent::instance::Acceptance;
 use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
 use crate::codec::Since;
@@ -72,8 +72,9 @@ impl ApplyContext<'_> {
                     self.conclude(&open, self.ended_by_cluster(&open, AttemptOutcome::TimedOut));
                     self.continue_after(&open);
                 }
-                Some(AgentEnd::Lost) => self.take_from_agent(&open, token),
-                Some(AgentEnd::Unknown(_)) => self.take_unknown(&open, &update.agent, token),
+                Some(end @ (AgentEnd::Lost | AgentEnd::Unknown(_))) => {
+                    self.take_lost(&open, token, self.end_on_original(&open, &update.agent, end));
+                }
                 None => {}
             }
         }
@@ -128,16 +129,28 @@ impl ApplyContext<'_> {
         self.continue_after(open);
     }
 
-    /// If the instance that accepted an attempt was replaced by a copy, the attempt may still run there. The next one
-    /// then waits as if its host were silent.
-    fn take_unknown(&mut self, open: &Execution, agent: &AgentId, token: u64) {
-        let taken_over_at = self.replica.instances(agent).and_then(Instances::taken_over_at);
-        let is_earlier = |taken_over_at: &Timestamp| match self.replica.acceptance(open) {
-            Some(Acceptance::Accepted { at, .. }) => at <= *taken_over_at,
-            Some(Acceptance::Overdue(_)) => true,
-            Some(Acceptance::Offered) | None => false,
+    /// Until when an attempt that its agent has reported as lost may still run under a replaced instance.
+    fn end_on_original(&self, open: &Execution, agent: &AgentId, end: &AgentEnd) -> Option<Timestamp> {
+        let instances = self.replica.instances(agent)?;
+        let (accepted_at, timeout_at) = match self.replica.acceptance(open)? {
+            Acceptance::Accepted { at, .. } => (at, at.plus(open.rules.timeout)),
+            Acceptance::Overdue(at) => (Timestamp::MIN, at),
+            Acceptance::Offered => return None,
         };
-        let until = taken_over_at.filter(is_earlier).map(|at| at.plus(open.rules.silence_timeout()));
+        let end = match instances.copied_at().filter(|at| accepted_at <= *at) {
+            // Its supervisor has no deadline for contact, so only the timeout ends it.
+            Some(at) if open.rules.is_bound() => at.max(timeout_at.plus(open.kill_grace())),
+            Some(at) => at,
+            // The host has rebooted.
+            None if *end == AgentEnd::Lost => return None,
+            // Not every copy has another origin.
+            None => instances.taken_over_at().filter(|at| accepted_at <= *at)?,
+        };
+        Some(end.plus(open.rules.silence_timeout()))
+    }
+
+    /// The next attempt starts no earlier than `until`.
+    fn take_lost(&mut self, open: &Execution, token: u64, until: Option<Timestamp>) {
         self.take_from_agent(open, token);
         let is_queued = self.replica.executions.get(&open.id).is_some_and(|open| open.stage == Stage::Queued);
         if let Some(until) = until.filter(|until| is_queued && *until > self.at) {

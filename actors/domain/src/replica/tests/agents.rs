@@ -87,7 +87,7 @@ impl World {
         assert_eq!(copy.state_hash(), self.replica.state_hash());
     }
 
-    fn connect(&mut self, name: &str, is_online: bool) {
+    pub(super) fn connect(&mut self, name: &str, is_online: bool) {
         self.observe(AgentRequest::SetOnline(vec![((self.tenant(), name.into()), is_online)]));
     }
 
@@ -139,7 +139,7 @@ impl World {
         self.observe(AgentRequest::UpdateAttempts(vec![update]));
     }
 
-    fn silence(&mut self, attempt: (ExecutionId, u64)) {
+    pub(super) fn silence(&mut self, attempt: (ExecutionId, u64)) {
         self.observe(AgentRequest::SetContact { silent: vec![attempt], reached: Vec::new() });
     }
 

@@ -3,7 +3,7 @@
 use super::agents::{each, named, on, one, succeeded};
 use super::*;
 use crate::agent::instance::{self, Instance, InstanceReport, InstanceRequest, Standing};
-use crate::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, Hosts, IfOffline};
+use crate::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, BatchSize, Hosts, IfOffline};
 use crate::codec::Since;
 use crate::execution::state::Stage;
 use crate::execution::waits::Wait;
@@ -96,6 +96,63 @@ fn an_attempt_that_a_copy_does_not_know_is_not_repeated_while_the_original_may_r
             AttemptUpdate { agent, execution, token, stored_on: None, end: Some(AgentEnd::Unknown(Since)) };
         world.observe(AgentRequest::UpdateAttempts(vec![update]));
         assert_eq!((world.recorded("TaskRequeued"), world.busy_hosts().as_str()), (1, hosts));
+    }
+}
+
+#[test]
+fn a_lost_attempt_waits_only_if_a_copy_reports_it_and_a_bound_one_until_its_timeout() {
+    for (origin, hosts, waits_s) in [(1, one(), None), (2, one(), Some(13)), (2, named("a"), Some(103))] {
+        let (lost_after, timeout) = (Some(Span::seconds(10)), Span::seconds(100));
+        let mut world = World::with_instances("a", &Definition { lost_after, timeout, ..on(hosts) });
+        let of_origin = |id, origin| {
+            let mut report = process(id, id - 1);
+            report.instance.origin = Some(origin);
+            report
+        };
+        world.attend("a", of_origin(2, 1));
+        world.run_patch();
+        world.accept_on("a", 2);
+        world.attend("a", of_origin(3, origin));
+        world.now += 10_000;
+        world.attend("a", of_origin(3, origin));
+        let (agent, (execution, token)) = (world.host("a"), world.attempt_on("a"));
+        let update = AttemptUpdate { agent, execution, token, stored_on: None, end: Some(AgentEnd::Lost) };
+        world.observe(AgentRequest::UpdateAttempts(vec![update]));
+        let until = if let Stage::Retrying { until } = world.open()[0].stage { Some(until) } else { None };
+        assert_eq!(until.map(|until| (until.0 - world.now + 500) / 1_000), waits_s);
+    }
+}
+
+#[test]
+fn a_rollout_gives_up_on_a_silent_host_when_it_holds_up_the_next_occurrence() {
+    for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll] {
+        let rollout = on(Hosts { batch: vec![BatchSize::Hosts(1)], ..each() });
+        let mut world = World::with_instances("a b", &Definition { overlap, ..rollout });
+        let end_stall = |world: &mut World, run| {
+            let found = Vec::from_iter(world.replica.stalled_runs(Timestamp(world.now)));
+            world.request_instance(InstanceRequest::EndStalls(vec![run]));
+            (found == [run], world.busy_hosts())
+        };
+        let mut run = world.run_patch();
+        world.accept_on("a", 1);
+        world.silence(world.attempt_on("a"));
+        world.connect("a", false);
+        assert_eq!(end_stall(&mut world, run), (false, "a".into()), "no run waits");
+        for round in 0..3 {
+            let next = world.run_patch();
+            if round == 1 {
+                assert_eq!(end_stall(&mut world, run), (false, String::new()), "the host may return");
+                world.now += 600_000;
+            }
+            assert_eq!(end_stall(&mut world, run), (true, "b".into()), "{overlap:?} in round {round}");
+            world.end_on("b", succeeded());
+            run = next;
+            // Under this policy, an occurrence is held only behind a run that has already stalled.
+            if overlap == Overlap::Skip {
+                break;
+            }
+        }
+        assert_eq!((world.recorded("TaskLost"), world.recorded("TaskSkipped")), (1, 0));
     }
 }
 

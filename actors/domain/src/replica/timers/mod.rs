@@ -73,8 +73,7 @@ impl Timers {
     }
 
     pub(super) fn opened(&mut self, execution: &Execution) {
-        let is_backlog = execution.binding.as_ref().is_some_and(|binding| binding.is_backlog);
-        if matches!(execution.occurrence, Occurrence::Timer { .. }) && !is_backlog {
+        if matches!(execution.occurrence, Occurrence::Timer { .. }) && !execution.is_backlog() {
             self.open.entry((execution.tenant, execution.task)).or_default().insert(execution.id);
         }
     }

@@ -31,7 +31,9 @@ fn is_line(text: &str) -> bool {
 /// Checks what an instance reports about itself.
 pub(super) fn check_instance(report: &InstanceReport) -> Result<(), ServiceError> {
     let mut texts = report.obstacle.iter().chain([&report.instance.description]);
-    if texts.all(|text| is_line(text)) && report.lent_starts.len() <= LENT_STARTS_MAX {
+    if texts.all(|text| is_line(text))
+        && report.lent_starts.len().max(report.repeated.len()) <= LENT_STARTS_MAX
+    {
         return Ok(());
     }
     let detail = format!(

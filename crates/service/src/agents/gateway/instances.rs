@@ -53,10 +53,6 @@ fn timeout_step(
     Some((open, acceptance, due))
 }
 
-fn kill_grace(open: &Execution) -> Span {
-    open.definition.open_definition().ok().and_then(|it| it.action.kill_grace()).unwrap_or(Span::ZERO)
-}
-
 impl InstanceExchange<'_> {
     fn standing(&self, replica: &Replica) -> Option<(Standing, u64)> {
         Some(replica.standing_of(self.agent, self.report.as_ref()?.instance.id))
@@ -79,7 +75,7 @@ impl InstanceExchange<'_> {
         let Some(report) = self.report.as_ref().filter(|_| is_current) else { return Vec::new() };
         let is_due = |(id, is_asked): &(AttemptId, bool)| match timeout_step(replica, *id) {
             Some((_, Acceptance::Overdue(_), due)) => *is_asked && now >= due,
-            Some((open, _, due)) => now >= due && now >= due.plus(kill_grace(open)),
+            Some((open, _, due)) => now >= due && now >= due.plus(open.kill_grace()),
             None => false,
         };
         let overdue = self.running.iter().copied().filter(is_due).take(AGENT_CHANGES_PER_COMMAND_MAX);

@@ -1,5 +1,6 @@
 //! The overlap policy of a task that runs on each host. It applies to each host on its own, so that no host holds up
-//! the others. A rollout in batches and a workflow of several steps order their hosts, so their runs are one unit.
+//! the others. A rollout in batches and a workflow of several steps order their hosts, so their runs are one unit
+//! unless they [stall](super::stalls).
 //!
 //! Invariant: of the executions that the policy counts for one host, at most one is not held.
 
@@ -48,7 +49,11 @@ impl ApplyContext<'_> {
         let known = current.filter_map(|run| self.replica.workflow_run(run.id)).next();
         self.charge(if known.is_some() { 0 } else { VISIT_COST * task.definition.size() });
         let plan = known.map_or_else(|| Arc::new(Plan::of_sealed(&task.definition)), |run| run.plan.clone());
-        let step = independent_step(&plan)?;
+        let Some(step) = independent_step(&plan) else {
+            let is_stalled = |run: &Execution| self.replica.is_stalled(run.id, self.at);
+            let is_held = task.rules.overlap == Overlap::Skip && self.runs_of(task).all(is_stalled);
+            return is_held.then_some(Overlap::QueueOne);
+        };
         let ahead_max = match task.rules.overlap {
             Overlap::Skip => 0,
             Overlap::QueueOne => 1,

@@ -11,6 +11,7 @@ mod moves;
 mod retry;
 mod rollout;
 mod run;
+mod stalls;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
