@@ -140,17 +140,9 @@ fn a_rollout_gives_up_on_a_silent_host_when_it_holds_up_the_next_occurrence() {
         assert_eq!(end_stall(&mut world, run), (false, "a".into()), "no run waits");
         for round in 0..3 {
             let next = world.run_patch();
-            if round == 1 {
-                assert_eq!(end_stall(&mut world, run), (false, String::new()), "the host may return");
-                world.now += 600_000;
-            }
             assert_eq!(end_stall(&mut world, run), (true, "b".into()), "{overlap:?} in round {round}");
             world.end_on("b", succeeded());
             run = next;
-            // Under this policy, an occurrence is held only behind a run that has already stalled.
-            if overlap == Overlap::Skip {
-                break;
-            }
         }
         assert_eq!((world.recorded("TaskLost"), world.recorded("TaskSkipped")), (1, 0));
     }

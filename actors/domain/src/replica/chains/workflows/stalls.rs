@@ -1,4 +1,4 @@
-//! Runs that are stalled: all their open steps are on hosts that have been silent for `lost_after`.
+//! Runs that are stalled: all their open steps are on hosts that are silent or unavailable.
 //!
 //! A rollout in batches and a workflow of several steps order their hosts, so two of their runs cannot proceed together.
 //! The next occurrence is held behind a stalled run, which then stops waiting and continues by its rules for failures.
@@ -57,7 +57,9 @@ impl Replica {
         // Otherwise each run would wait again for a host that has long been dead.
         let offline_at = agent.filter(|agent| !agent.is_online).map(|agent| agent.changed_at);
         let waited = now.since(offline_at.map_or(open.queued_at, |at| at.min(open.queued_at)));
-        waited >= open.rules.contact_timeout()
+        // An earlier step may have rebooted the host.
+        let has_needs = self.step_of(open).is_some_and(|(_, _, planned)| !planned.needs.is_empty());
+        (!has_needs || waited >= open.rules.contact_timeout())
             && self.queue.available_hosts(open.tenant, needs).next().is_none()
     }
 }
