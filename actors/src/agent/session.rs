@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::instance::Standing;
+use escapement_domain::agent::instance::{KILL_TIMEOUT, Standing};
 use escapement_domain::agent::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, EncodedOrder, HostRequest, HostResponse, LoanReport,
     Position, SyncRequest, UPLOAD_BYTES_MAX, WAIT_MAX,
@@ -52,8 +52,8 @@ pub(super) struct Session {
     instance: OwnInstance,
     offers: BTreeMap<AttemptId, Offer>,
     stopping: BTreeSet<AttemptId>,
-    /// The attempts that were killed for their timeout.
-    overdue: BTreeSet<AttemptId>,
+    /// The attempts that were killed for their timeout, and when.
+    overdue: BTreeMap<AttemptId, Duration>,
     /// The ends of attempts that are not in the journal and never will be.
     declined: BTreeMap<AttemptId, AgentEnd>,
     /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
@@ -120,7 +120,12 @@ impl Session {
         request.instance = Some(instance);
         request.accepts = self.offers.iter().filter(|(_, it)| it.is_accepting).map(|(id, _)| *id).collect();
         let running = self.supervisors.attempts().into_iter().filter(|local| local.end.is_none());
-        request.running = running.map(|local| (local.id, self.overdue.contains(&local.id))).collect();
+        // The order to kill an attempt may have arrived late, and the cluster gives up on one that still runs.
+        let now = self.supervisors.now();
+        let is_exiting =
+            |id| self.overdue.get(&id).is_some_and(|at| now < *at + Duration::from(KILL_TIMEOUT));
+        let running = running.filter(|local| !is_exiting(local.id));
+        request.running = running.map(|local| (local.id, self.overdue.contains_key(&local.id))).collect();
         request
     }
 
@@ -250,11 +255,12 @@ impl Session {
         }
         self.stopping.retain(|id| journal.contains(id));
         self.unreadable.retain(|id, _| journal.contains(id));
-        self.overdue.retain(|id| journal.contains(id));
+        self.overdue.retain(|id, _| journal.contains(id));
         self.offers.retain(|id, _| self.known.contains_key(id));
         let admission = admission.filter(|admission| admission.standing == Standing::Current);
         for id in admission.iter().flat_map(|admission| &admission.overdue) {
-            if journal.contains(id) && self.overdue.insert(*id) {
+            if journal.contains(id) && !self.overdue.contains_key(id) {
+                self.overdue.insert(*id, self.supervisors.now());
                 tracing::warn!(execution = %id.0, "killing an attempt that its supervisor has not ended at its timeout");
                 self.supervisors.kill(*id);
             }
