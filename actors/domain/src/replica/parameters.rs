@@ -75,8 +75,14 @@ impl Replica {
             requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
             requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
         }
-        *binding =
-            Some(Arc::new(Binding { parameters: Some(values), requesters, timer, ..Binding::default() }));
+        let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
+        *binding = Some(Arc::new(Binding {
+            parameters: Some(values),
+            requesters,
+            timer,
+            is_backlog,
+            ..Binding::default()
+        }));
         work + JSON_BYTE_COST * bytes
     }
 

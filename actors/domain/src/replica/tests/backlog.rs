@@ -6,6 +6,7 @@ use crate::codec::Since;
 use crate::execution::state::Stage;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::replica::backlog::BACKLOG_SINCE;
+use crate::task::parameters::Parameter;
 use crate::workflow::WorkflowRequest;
 
 fn world_with(definition: &Definition, runs: usize) -> (World, TaskId) {
@@ -57,6 +58,16 @@ fn the_backlog_of_a_deleted_task_never_starts() {
         world.scheduler(Request::Continue).expect("accepted");
     }
     assert!(world.open().is_empty());
+}
+
+#[test]
+fn jobs_with_parameters_are_in_the_backlog_too() {
+    let number = Parameter { schema: r#"{"type":"integer"}"#.into(), default: Some("1".into()), from: None };
+    let (mut world, task) =
+        world_with(&Definition { parameters: [("n".into(), number)].into(), ..queued() }, 0);
+    start_many(&mut world, task, 1_000).expect("started");
+    let listed = world.replica.task(world.tenant(), task).expect("exists").activity.open.len();
+    assert_eq!((listed, world.open().len()), (OPEN_EXECUTIONS_PER_TASK_MAX / 2, 1_000));
 }
 
 #[test]
