@@ -77,6 +77,13 @@ impl QueueWatch {
         Ticket { key, number, woken, has_unused_wakeup: false, rows: self.0.clone() }
     }
 
+    /// Wakes the first waiter of a queue, for work that is about to arrive. Returns whether there was one.
+    pub(crate) fn wake_one(&self, key: &QueueKey) -> bool {
+        let has_waiter = self.0.0.lock().rows.contains_key(key);
+        self.0.change(key, |row| wake_first(row, 1));
+        has_waiter
+    }
+
     /// Returns a tenant's workers that are waiting on this node, for any queue.
     #[must_use]
     pub fn waiting(&self, tenant: &str) -> BTreeSet<Arc<str>> {

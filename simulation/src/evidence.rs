@@ -55,6 +55,8 @@ pub enum ClientRequest {
     Delete(TaskId),
     /// Start a task manually.
     Run(TaskId),
+    /// Start this many jobs of a task atomically.
+    RunMany(TaskId, usize),
     /// Cancel an execution.
     Cancel(ExecutionId),
     /// Retry a finished execution.
@@ -152,6 +154,8 @@ pub enum ClientResponse {
     Absent,
     /// An execution was created or changed.
     Execution(ExecutionId),
+    /// These jobs were started.
+    Executions(Vec<ExecutionId>),
     /// An event is in the log.
     Published(CommandId),
     /// The task's first records: their sequence numbers in the tenant's hash chain, and their hashes.

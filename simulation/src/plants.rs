@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 52] = [
+    pub const ALL: [(&str, Self); 53] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -74,6 +74,7 @@ impl Plant {
         ("fired-lent-occurrence", Self::Program(Bug::FiredLentOccurrence)),
         ("unjournaled-lent-start", Self::Program(Bug::UnjournaledLentStart)),
         ("dropped-returned-occurrence", Self::Program(Bug::DroppedReturnedOccurrence)),
+        ("forgotten-backlog", Self::Program(Bug::ForgottenBacklog)),
         ("kept-cancelled-timer", Self::Program(Bug::KeptCancelledTimer)),
         ("kept-replaced-timer", Self::Program(Bug::KeptReplacedTimer)),
         ("endless-debounce", Self::Program(Bug::EndlessDebounce)),

@@ -350,7 +350,7 @@ fn a_source_that_keeps_firing_after_the_handover_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_clone_that_is_served_is_found() {
-    check_found(Plant::Program(Bug::ServedClone), Profile::Agents, 1, &["accepted", "overlap", "bound-kept"]);
+    check_found(Plant::Program(Bug::ServedClone), Profile::Agents, 3, &["accepted", "overlap", "bound-kept"]);
 }
 
 #[test]
@@ -386,5 +386,11 @@ fn a_host_that_follows_a_jump_of_its_clock_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_host_that_trusts_a_copy_of_its_ledger_is_found() {
-    check_found(Plant::Program(Bug::TrustedLedgerCopy), Profile::Offline, 1, &["lent-once", "lent-outcome"]);
+    check_found(Plant::Program(Bug::TrustedLedgerCopy), Profile::Offline, 8, &["lent-once", "lent-outcome"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_backlog_that_outlives_its_task_is_found() {
+    check_found(Plant::Program(Bug::ForgottenBacklog), Profile::Timers, 1, &["phantom"]);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::thread;
+use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    await_status, call, cancel, execution, manual, refused_tokens, run, script, with,
+    await_status, call, cancel, event_log, execution, manual, refused_tokens, run, script, with,
 };
 use crate::harness::description::UNKNOWN_ID;
 use crate::harness::development::Development;
@@ -51,6 +52,25 @@ fn a_worker_waits_is_woken_works_and_reports() {
     let events = items(&api.get(&format!("/api/scheduled-tasks/{task}/events")));
     let types: Vec<&str> = events.iter().filter_map(|event| event["type"].as_str()).collect();
     assert_eq!(types, ["TaskCreated", "TaskScheduled", "TaskStarted", "TaskProgress", "TaskCompleted"]);
+}
+
+#[test]
+fn a_waiting_worker_leases_a_job_in_the_entry_that_starts_it() {
+    let development = Development::start();
+    let api = development.api();
+    let task = api.create_id(&with(queued("job", "suites"), json!({ "overlap": "allow" })));
+    // On a busy machine, the worker's request may come too late.
+    until("a start and its lease share an entry", || {
+        let id = thread::scope(|scope| {
+            scope
+                .spawn(|| succeed(&api, &lease(&api, "suites", &json!({ "worker": "w", "wait": "30s" }))[0]));
+            thread::sleep(Duration::from_millis(50));
+            run(&api, &task)
+        });
+        let events = event_log(&api).into_iter().filter(|event| event["data"]["execution_id"] == id);
+        let entries: Vec<_> = events.map(|event| event["log_index"].as_u64().expect("an index")).collect();
+        entries[0] == entries[1]
+    });
 }
 
 #[test]

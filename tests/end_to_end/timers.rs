@@ -140,11 +140,13 @@ fn a_task_keeps_its_executions_longer_than_its_node() {
 }
 
 #[test]
-fn changes_that_harm_pending_timers_are_warned_of() {
+fn pending_timers_are_shown_and_changes_that_harm_them_are_warned_of() {
     let cluster = Cluster::start(1);
     let api = cluster.any();
     api.create(&noop("remind", &by_timer()));
     set(&api, "a", &json!({ "in": "1h" })).expect(201);
+    assert!(run_cli(&api, &["status"], None).out.contains("pending timers: 1"));
+    assert!(run_cli(&api, &["task", "list"], None).out.contains("1 pending"));
     let changed = json!({ "tasks": [with_order(noop("remind", &by_timer()))] });
     let applied = api.post("/api/scheduled-tasks/apply", &changed).expect(200);
     assert!(

@@ -449,6 +449,8 @@ pub enum Request {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// Many of [`Request::CompleteAttempt`]. The response lists the attempts that have ended; the others are ignored.
+    CompleteAttempts(Vec<(ExecutionId, u64, AttemptOutcome)>, Since<23>),
 }
 
 /// An override of one future occurrence.

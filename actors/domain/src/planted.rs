@@ -109,6 +109,8 @@ pub enum Bug {
     UnenforcedTimeout,
     /// A host starts lent occurrences from a copy of its ledger.
     TrustedLedgerCopy,
+    /// The jobs in a task's backlog outlive its deletion.
+    ForgottenBacklog,
 }
 
 #[cfg(feature = "planted")]

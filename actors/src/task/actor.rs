@@ -11,10 +11,13 @@ use escapement_domain::command::{Client, Origin, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::workflow::WorkflowRequest;
+use futures::future::join;
 use tokio::sync::RwLock;
 
+use super::bulk::propose_once;
 use super::drafting::{ExistingTask, SubmissionTimes, new_task, update};
 use super::occurrences::TaskSchedule;
+use super::pairing::LeasePairing;
 use super::proposing::{Proposer, execute_idempotently, refusal};
 use super::router::{InFlight, Submit};
 use crate::intent::{Intent, Submission, SubmitError};
@@ -42,16 +45,17 @@ impl Message for ExecuteCommand {
 pub(super) struct TaskActor {
     task: TaskId,
     proposer: Proposer,
+    pairing: Arc<LeasePairing>,
     /// Independent commands share it, and a change has it alone.
     turn: Arc<RwLock<()>>,
 }
 
 impl TaskActor {
     /// Starts the actor with its full mailbox capacity, because commands may arrive before it first runs.
-    pub(super) fn activate(task: TaskId, proposer: Proposer) -> Addr<Self> {
+    pub(super) fn activate(task: TaskId, proposer: Proposer, pairing: Arc<LeasePairing>) -> Addr<Self> {
         Self::create(|ctx| {
             ctx.set_mailbox_capacity(COMMANDS_MAX);
-            Self { task, proposer, turn: Arc::default() }
+            Self { task, proposer, pairing, turn: Arc::default() }
         })
     }
 }
@@ -73,14 +77,27 @@ impl Handler<ExecuteCommand> for TaskActor {
             // The caller is gone and may retry with the same id.
             return;
         }
-        let proposer = self.proposer.clone();
+        let (proposer, pairing) = (self.proposer.clone(), self.pairing.clone());
         let task = self.task;
         // No change is under way, or this message would still be in the mailbox.
         let shared = change.is_none().then(|| self.turn.clone().try_read_owned().ok()).flatten();
         let respond = async move {
-            let execute = |submission| execute(proposer.clone(), task, submission);
-            // The caller may have stopped waiting.
-            let _ = reply.send(execute_idempotently(&proposer, submission, execute).await);
+            let lease = if change.is_none() { pairing.lease_for(&proposer, &submission).await } else { None };
+            // The callers may have stopped waiting.
+            let command = async {
+                let execute = |submission| execute(proposer.clone(), task, submission);
+                let _ = reply.send(execute_idempotently(&proposer, submission, execute).await);
+            };
+            let lease = async {
+                if let Some(Submit {
+                    submission: Submission { client, intent: Intent::Shared(request) },
+                    reply,
+                }) = lease
+                {
+                    let _ = reply.send(propose_once(&proposer, client, request).await);
+                }
+            };
+            join(command, lease).await;
             drop((in_flight, change));
         };
         if let Some(shared) = shared {

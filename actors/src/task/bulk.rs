@@ -46,7 +46,7 @@ pub(super) async fn execute(
 }
 
 /// Proposes a request that does not depend on the state, unless it already has a response.
-async fn propose_once(
+pub(super) async fn propose_once(
     proposer: &Proposer,
     client: Client,
     request: Request,

@@ -1,7 +1,7 @@
 //! Client command handling on the leader, with one actor per active task.
 //!
 //! A [`TaskRouter`] accepts submissions from any thread. A request about an existing task goes to that task's
-//! actor, which starts on demand and executes one command at a time from a bounded mailbox. Requests about
+//! actor, which starts on demand and executes commands from a bounded mailbox. Requests about
 //! many tasks are prepared outside the actors. This module does the proposer's work: stamping, compiling
 //! schedules, computing the first occurrence, and settling overdue occurrences under the old definition
 //! before replacing it.
@@ -15,6 +15,7 @@ mod bulk;
 mod changing;
 mod drafting;
 mod occurrences;
+mod pairing;
 pub mod parts;
 mod proposing;
 mod router;
@@ -32,12 +33,14 @@ use tokio::sync::oneshot;
 
 use self::actor::execute;
 pub use self::changing::dry_run;
+use self::pairing::LeasePairing;
 use self::proposing::{Proposer, execute_idempotently};
 use self::router::{Submit, TaskRouterActor};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Intent, Submission, SubmitError};
 use crate::machine::Machine;
 use crate::ports::{Clock, Log, Observer};
+use crate::queue_watch::QueueWatch;
 use crate::supervisor::Supervised;
 use crate::worker::clocks::ClockWatch;
 
@@ -70,6 +73,7 @@ pub struct TaskRouterDependencies {
 pub struct TaskRouter {
     actor: Supervised<TaskRouterActor>,
     proposer: Proposer,
+    pairing: Arc<LeasePairing>,
     active_tasks: Arc<AtomicUsize>,
 }
 
@@ -87,12 +91,18 @@ impl TaskRouter {
     #[must_use]
     pub fn start(dependencies: TaskRouterDependencies) -> Self {
         let active_tasks = Arc::new(AtomicUsize::new(0));
-        let shared = active_tasks.clone();
+        let pairing = Arc::<LeasePairing>::default();
+        let shared = (active_tasks.clone(), pairing.clone());
         let proposer = Proposer::new(&dependencies);
         let actor = Supervised::start("front", move |lifeline| {
-            TaskRouterActor::new(dependencies.clone(), shared.clone(), lifeline)
+            TaskRouterActor::new(dependencies.clone(), shared.0.clone(), shared.1.clone(), lifeline)
         });
-        Self { actor, proposer, active_tasks }
+        Self { actor, proposer, pairing, active_tasks }
+    }
+
+    /// Lets the workers that wait in `queues` lease a job in the log entry that starts it. Only the first call has an effect.
+    pub fn pair_leases_from(&self, queues: QueueWatch) {
+        self.pairing.queues.get_or_init(|| queues);
     }
 
     /// Executes a client's request, if this node is the leader.

@@ -16,6 +16,7 @@ use escapement_domain::response::CommandResponse;
 use tokio::sync::oneshot;
 
 use super::actor::{CHANGES_MAX, COMMANDS_MAX, ExecuteCommand, TaskActor, is_independent};
+use super::pairing::LeasePairing;
 use super::proposing::{Proposer, execute_idempotently};
 use super::{TaskRouterDependencies, bulk};
 use crate::intent::{Submission, SubmitError};
@@ -58,6 +59,7 @@ impl InFlight {
 pub(super) struct TaskRouterActor {
     dependencies: TaskRouterDependencies,
     proposer: Proposer,
+    pairing: Arc<LeasePairing>,
     tasks: BTreeMap<(Arc<str>, TaskId), Registered>,
     bulks: usize,
     count: Arc<AtomicUsize>,
@@ -75,10 +77,11 @@ impl TaskRouterActor {
     pub(super) fn new(
         dependencies: TaskRouterDependencies,
         count: Arc<AtomicUsize>,
+        pairing: Arc<LeasePairing>,
         lifeline: Lifeline,
     ) -> Self {
         let proposer = Proposer::new(&dependencies);
-        Self { dependencies, proposer, tasks: BTreeMap::new(), bulks: 0, count, _lifeline: lifeline }
+        Self { dependencies, proposer, pairing, tasks: BTreeMap::new(), bulks: 0, count, _lifeline: lifeline }
     }
 
     fn route(&mut self, task: TaskId, submit: Submit) {
@@ -90,9 +93,9 @@ impl TaskRouterActor {
                 return;
             }
         }
-        let proposer = &self.proposer;
+        let (proposer, pairing) = (&self.proposer, &self.pairing);
         let now = self.dependencies.clock.monotonic();
-        let registered = self.tasks.entry(key).or_insert_with(|| activate(task, proposer));
+        let registered = self.tasks.entry(key).or_insert_with(|| activate(task, proposer, pairing));
         registered.used_at = now;
         let is_change = !is_independent(proposer, &submit.submission);
         // A change is still accepted while starts use up the other limit.
@@ -114,7 +117,7 @@ impl TaskRouterActor {
             Err(SendError::Full(command)) => refuse(command.submit, SubmitError::Busy),
             Err(SendError::Closed(ExecuteCommand { submit, .. })) => {
                 tracing::error!(%task, "a task's actor died; restarting it from the replicated state");
-                *registered = Registered { used_at: now, ..activate(task, proposer) };
+                *registered = Registered { used_at: now, ..activate(task, proposer, pairing) };
                 let command = command_of(registered, submit);
                 if let Err(error) = registered.address.try_send(command) {
                     refuse(error.into_inner().submit, SubmitError::Busy);
@@ -126,6 +129,7 @@ impl TaskRouterActor {
 
     /// Executes a request that is not about a single task.
     fn execute_shared(&mut self, submit: Submit, ctx: &mut Context<Self>) {
+        let Some(submit) = self.pairing.offer(submit) else { return };
         let counted = usize::from(submit.submission.intent.is_bulk());
         if self.bulks + counted > BULKS_MAX {
             refuse(submit, SubmitError::Busy);
@@ -167,8 +171,8 @@ impl TaskRouterActor {
     }
 }
 
-fn activate(task: TaskId, proposer: &Proposer) -> Registered {
-    let address = TaskActor::activate(task, proposer.clone());
+fn activate(task: TaskId, proposer: &Proposer, pairing: &Arc<LeasePairing>) -> Registered {
+    let address = TaskActor::activate(task, proposer.clone(), pairing.clone());
     Registered {
         address,
         in_flight: InFlight::default(),

@@ -263,6 +263,7 @@ impl Node {
         );
         let clocks = ClockWatch::new(node, environment.clock.clone());
         let core = Core {
+            queues: QueueWatch::start(&machine),
             node,
             machine,
             group,
@@ -339,6 +340,7 @@ struct Core {
     transport: Arc<dyn Transport>,
     leadership: watch::Receiver<Leadership>,
     divergence: DivergenceDetector,
+    queues: QueueWatch,
 }
 
 impl Core {
@@ -354,6 +356,7 @@ impl Core {
             observer: observer.clone(),
             idle: IDLE,
         });
+        router.pair_leases_from(self.queues.clone());
         let leases = Leases::start(LeasesDependencies {
             log: self.log.clone(),
             machine: self.machine.clone(),
@@ -398,6 +401,7 @@ impl Core {
             transport,
             leadership,
             divergence,
+            ..
         } = self;
         let NodeEnvironment { clock, entropy, room: disk_space, executors, slots, offers, observer, .. } =
             environment;
@@ -494,7 +498,7 @@ impl Core {
         Service::new(ServiceDependencies {
             name: self.transport.local().cluster.as_str().into(),
             machine: self.machine.clone(),
-            queues: QueueWatch::start(&self.machine),
+            queues: self.queues.clone(),
             log: self.log.clone(),
             leader: Arc::new(TracedLeader {
                 leader: Arc::new(self.leader.clone()),

@@ -3,7 +3,7 @@
 use escapement_domain::identifier::ExecutionId;
 use escapement_service::executions::service::OpenExecutionState;
 use escapement_service::workers::exchange::ReportOutcome;
-use escapement_service::workers::leasing::{LeaseExtension as Extension, LeasedExecution};
+use escapement_service::workers::leasing::{Job, LeaseExtension as Extension, LeasedExecution};
 use escapement_telemetry::{SpanId, TraceId};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -75,15 +75,69 @@ impl StartedExecutions {
 pub struct ExchangeResponse {
     /// The result of each report, in the order of the request.
     pub reports: Vec<ReportResult>,
-    /// The leased executions.
-    pub items: Vec<Leased>,
+    /// The leased jobs.
+    pub items: Vec<LeasedJob>,
 }
 
 impl ExchangeResponse {
     /// A response with these fields.
     #[must_use]
-    pub fn new(reports: Vec<ReportResult>, items: Vec<Leased>) -> Self {
+    pub fn new(reports: Vec<ReportResult>, items: Vec<LeasedJob>) -> Self {
         Self { reports, items }
+    }
+}
+
+/// A lease with only the fields that a worker needs. They mean the same as those of `Leased`.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
+#[non_exhaustive]
+pub struct LeasedJob {
+    pub id: String,
+    pub task_id: String,
+    #[schema(required = true)]
+    pub task_name: Option<String>,
+    pub attempt: u32,
+    pub scheduled_at: String,
+    #[schema(required = true)]
+    pub timer_key: Option<String>,
+    #[schema(required = true, value_type = Option<Object>)]
+    pub parameters: Option<Box<RawValue>>,
+    #[schema(required = true, value_type = Option<serde_json::Value>)]
+    pub payload: Option<Box<RawValue>>,
+    #[schema(required = true, value_type = Option<Vec<serde_json::Value>>)]
+    pub retry_items: Option<Box<RawValue>>,
+    pub lease_token: String,
+    pub lease_until: String,
+    pub lease_ms: u64,
+    pub traceparent: String,
+    /// Present if the request had `with_execution`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub execution: Option<Box<Execution>>,
+}
+
+impl LeasedJob {
+    /// Converts a job, whose execution is converted already.
+    #[must_use]
+    pub fn of(job: Job, execution: Option<Execution>) -> Self {
+        let (open, raw) = (&job.execution, escapement_formats::json::raw);
+        let timer = open.binding.as_ref().and_then(|binding| binding.timer.as_ref());
+        Self {
+            id: open.id.to_string(),
+            task_id: open.task.to_string(),
+            task_name: job.task_name,
+            attempt: open.attempts,
+            scheduled_at: open.scheduled_at.to_string(),
+            timer_key: timer.map(|timer| timer.key.to_string()),
+            parameters: job.parameters.as_deref().and_then(raw),
+            payload: job.payload.as_deref().and_then(raw),
+            retry_items: open.retry_items.as_ref().and_then(|items| raw(items.text()?)),
+            lease_token: job.token.to_string(),
+            lease_until: job.until.to_string(),
+            lease_ms: job.holds.0,
+            traceparent: TraceId::of(&open.correlation())
+                .traceparent(SpanId::of_attempt(open.id, open.attempts)),
+            execution: execution.map(Box::new),
+        }
     }
 }
 

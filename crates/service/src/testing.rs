@@ -378,6 +378,8 @@ impl TestNode {
             observer: Arc::new(NoopObserver),
             idle: IDLE,
         });
+        let queues = QueueWatch::start(&machine);
+        router.pair_leases_from(queues.clone());
         let cluster = Arc::<TestCluster>::default();
         let outputs = Arc::<TestOutputs>::default();
         let messages = Arc::<TestMessenger>::default();
@@ -385,7 +387,7 @@ impl TestNode {
         let service = Service::new(ServiceDependencies {
             name: "test".into(),
             machine: machine.clone(),
-            queues: QueueWatch::start(&machine),
+            queues,
             log: log.clone(),
             leader: Arc::new(TestLeader { router, machine: machine.clone(), link: link.clone() }),
             clock: own_clock.clone(),

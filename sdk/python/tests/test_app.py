@@ -189,6 +189,18 @@ def test_a_bulk_start_is_split_into_requests_and_can_be_resumed(client):
     assert client.get_queue("bulk", consistency="linearizable")["waiting"] == 1001
 
 
+def test_large_bulk_starts_are_split_and_a_large_task_gets_single_starts():
+    app = App("bulky")
+
+    def job(ctx, text: str): ...
+
+    small = app.task(name="small")(job)
+    large = app.task(name="large", labels={f"label-{n}": "x" * 200 for n in range(25)})(job)
+    app.sync()
+    assert len(small.run_many([{"text": "x" * 4000}] * 100)) == 100
+    assert [started["status"] for started in large.run_many([{"text": ""}] * 2)] == ["queued"] * 2
+
+
 def secret(ctx, value: Login): ...
 def unsupported(ctx, value: complex): ...
 def ambiguous(ctx, value: date | str): ...

@@ -81,3 +81,11 @@ def test_a_job_that_an_older_node_cannot_take_back_runs_or_is_left_to_expire(ser
     worker.lease.finish({"outcome": "interrupted"})
     worker.report(INVALID)
     assert worker.lease.is_released
+
+
+def test_a_permanent_failure_is_an_ordinary_one_on_an_older_node(server):
+    worker = Worker(server)
+    worker.lease.finish({"outcome": "failed", "error": "no", "failure": {"class": "permanent"}, "retry_after": None})
+    worker.report(NOT_FOUND, INVALID)
+    [(_, completion)] = worker.report((200, {}))
+    assert (completion["error"], completion["failure"], worker.lease.is_released) == ("no", None, True)

@@ -1,5 +1,5 @@
 // An app: a set of tasks that share a label, a name prefix and a queue.
-import { connect, resolveConnection, type Client, type ClientOptions } from "./client.js";
+import { connectWithDirectPost, resolveConnection, type Client, type ClientOptions } from "./client.js";
 import { define, type TaskOptions } from "./definition.js";
 import type { TaskParameters } from "./parameters.js";
 import type { Cluster } from "./result.js";
@@ -49,7 +49,7 @@ export class App {
     if (substitute) return substitute;
     if (!this.#connected) {
       const connection = resolveConnection(this.#options);
-      this.#connected = { client: connect(connection), timeoutMs: connection.timeoutMs };
+      this.#connected = { ...connectWithDirectPost(connection), timeoutMs: connection.timeoutMs };
     }
     return this.#connected;
   }

@@ -69,6 +69,32 @@ export function connect(
   return client;
 }
 
+/** Posts JSON past the client, which is faster. Returns `undefined` if the client's middleware must see the request. */
+export type DirectPost = (path: string, idempotencyKey: string | undefined, body: unknown) => Promise<unknown> | undefined;
+
+export function connectWithDirectPost(connection: Connection): { client: Client; post: DirectPost } {
+  const transport = new Transport(connection.addresses);
+  const client = connect(connection, transport);
+  const { use } = client;
+  let hasMiddleware = false;
+  client.use = (...middleware) => {
+    hasMiddleware = true;
+    use(...middleware);
+  };
+  const post: DirectPost = (path, idempotencyKey, body) => {
+    if (hasMiddleware) return undefined;
+    const traceparent = currentJob.getStore()?.traceparent;
+    const headers = {
+      authorization: `Bearer ${connection.token}`,
+      "content-type": "application/json",
+      "idempotency-key": idempotencyKey ?? randomUUID(),
+      ...(traceparent && { traceparent }),
+    };
+    return transport.post(path, headers, JSON.stringify(body) ?? null, connection);
+  };
+  return { client, post };
+}
+
 /**
  * Creates a client whose calls resolve to `{ data, error, response }`, or reject with `ConnectionError`.
  *

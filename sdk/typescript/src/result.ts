@@ -1,6 +1,6 @@
 // Waits for the result of an execution.
 import { setTimeout as sleep } from "node:timers/promises";
-import { unwrap, type Client, type Schemas } from "./client.js";
+import { unwrap, type Client, type DirectPost, type Schemas } from "./client.js";
 import { JobFailedError, ResultTimeoutError } from "./errors.js";
 import { durationMs, rejectUnknown } from "./options.js";
 
@@ -39,6 +39,7 @@ export interface HasResult<Result> {
 
 /** A task's access to the cluster. */
 export interface Cluster {
+  post?: DirectPost;
   readonly client: Client;
   /** How long the client waits for one node. */
   readonly timeoutMs: number;

@@ -9,8 +9,8 @@ const TASK = "/api/scheduled-tasks/by-name/{name}";
 const TIMERS = `${TASK}/timers`;
 const TIMER = `${TASK}/timers/{key}`;
 const RUNS_PER_REQUEST_MAX = 1_000;
-/** Leaves room below the API's 1 MiB for the run that crosses this limit. */
-const RUNS_BYTES_MAX = 768 * 1024;
+/** Leaves room below the 256 KiB of a command for the run that crosses this limit. */
+const RUNS_BYTES_MAX = 160 * 1024;
 const FINAL_CODES = ["limit_reached", "quota_reached", "idempotency_key_reused"];
 
 type RunBody = { parameters: Record<string, unknown> | undefined };
@@ -160,9 +160,15 @@ export class Task<Input extends object = object, Result = unknown> {
 
   #runOne(body: RunBody, options: WriteOptions): Promise<Schemas["Execution"]> {
     const header = headerOf(options);
-    return this.#withId((id) =>
-      unwrap(this.cluster().client.POST("/api/scheduled-tasks/{id}/run", { params: { path: { id }, header }, body })),
-    );
+    const { client, post } = this.cluster();
+    const key = header["Idempotency-Key"];
+    // `fetch` sends a body through a stream, which is slow. A caller's key must always come with the same body.
+    const isEmpty = key === undefined && JSON.stringify(body.parameters ?? {}) === "{}";
+    return this.#withId(async (id) => {
+      const direct = post?.(`/api/scheduled-tasks/${id}/run`, key, isEmpty ? undefined : body);
+      if (direct) return (await direct) as Schemas["Execution"];
+      return unwrap(client.POST("/api/scheduled-tasks/{id}/run", { params: { path: { id }, header }, body }));
+    });
   }
 
   /** Returns `undefined` if the cluster has no bulk start. */

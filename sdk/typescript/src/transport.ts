@@ -2,7 +2,7 @@
 //
 // Invariant: a request that may have taken effect is repeated only if it is a read or has an idempotency key.
 import { setTimeout as sleep } from "node:timers/promises";
-import { ConnectionError } from "./errors.js";
+import { ApiError, ConnectionError } from "./errors.js";
 
 /** Stands for the chosen node in the URL of a request. It is never contacted. */
 export const ANY_NODE = "http://escapement.invalid";
@@ -23,6 +23,21 @@ export interface Timeouts {
   retryMs: number;
 }
 
+interface Outgoing {
+  method: string;
+  path: string;
+  headers: Headers | Record<string, string>;
+  body: ArrayBuffer | string | null;
+  signal?: AbortSignal;
+  isRepeatable: boolean;
+}
+
+/** `content` is the body, unless that is a stream or absent. */
+interface Reply {
+  response: Response;
+  content?: ArrayBuffer;
+}
+
 export class Transport {
   readonly #addresses: readonly string[];
   #current = 0;
@@ -31,52 +46,64 @@ export class Transport {
     this.#addresses = addresses;
   }
 
-  async fetch(request: Request, { timeoutMs, retryMs }: Timeouts): Promise<Response> {
-    const body = request.body && (await request.arrayBuffer());
-    const isRepeatable = ["GET", "HEAD"].includes(request.method) || request.headers.has("idempotency-key");
+  async fetch(request: Request, timeouts: Timeouts): Promise<Response> {
+    const { method, headers, signal } = request;
+    const [path, body] = [request.url.slice(ANY_NODE.length), request.body && (await request.arrayBuffer())];
+    const isRepeatable = ["GET", "HEAD"].includes(method) || headers.has("idempotency-key");
+    const { response, content } = await this.#deliver({ method, path, headers, body, signal, isRepeatable }, timeouts);
+    if (content) return new Response(content, response);
+    if (response.body) streamedRequests.set(response.body, request);
+    return response;
+  }
+
+  /** Posts JSON with an idempotency key. It avoids the streams of a `Request` and a `Response`, a third of a call's time. */
+  async post(path: string, headers: Record<string, string>, body: string | null, timeouts: Timeouts): Promise<unknown> {
+    const reply = await this.#deliver({ method: "POST", path, headers, body, isRepeatable: true }, timeouts);
+    const text = await textOf(reply);
+    if (reply.response.ok) return JSON.parse(text);
+    throw new ApiError(reply.response.status, problemOf(text || reply.response.statusText));
+  }
+
+  async #deliver(request: Outgoing, { timeoutMs, retryMs }: Timeouts): Promise<Reply> {
     const deadline = performance.now() + retryMs;
     const count = this.#addresses.length;
     const first = this.#current;
     for (let tries = 1; ; tries++) {
       const node = (first + tries - 1) % count;
-      const url = this.#addresses[node] + request.url.slice(ANY_NODE.length);
-      const outcome = await send(url, request, body, timeoutMs);
-      if (outcome instanceof Response && !TRANSIENT_STATUSES.has(outcome.status)) return outcome;
+      const outcome = await send(this.#addresses[node] + request.path, request, timeoutMs);
+      const response = outcome instanceof ConnectionError ? undefined : outcome.response;
+      if (!(outcome instanceof ConnectionError || TRANSIENT_STATUSES.has(outcome.response.status))) return outcome;
       if (this.#current === node) this.#current = (node + 1) % count;
 
-      const isRateLimited = outcome instanceof Response && outcome.status === 429;
-      const delay = isRateLimited || tries % count === 0 ? retryDelay(outcome, tries / count) : 0;
+      const delay = response?.status === 429 || tries % count === 0 ? retryDelay(response, tries / count) : 0;
       const isTooLate = delay > 0 && performance.now() + delay > deadline;
-      if (isTooLate || !(isRepeatable || (await hadNoEffect(outcome)))) {
-        if (outcome instanceof Response) return outcome;
-        throw outcome;
+      if (isTooLate || !(request.isRepeatable || (await hadNoEffect(outcome)))) {
+        if (outcome instanceof ConnectionError) throw outcome;
+        return outcome;
       }
       await sleep(delay, undefined, { signal: request.signal });
     }
   }
 }
 
-async function send(url: string, request: Request, body: ArrayBuffer | null, timeoutMs: number) {
-  const { method, headers } = request;
-  request.signal.throwIfAborted();
+async function send(url: string, request: Outgoing, timeoutMs: number): Promise<Reply | ConnectionError> {
+  const { method, headers, body, signal } = request;
+  signal?.throwIfAborted();
   const controller = new AbortController();
-  const abort = () => controller.abort(request.signal.reason);
-  request.signal.addEventListener("abort", abort);
+  const abort = () => controller.abort(signal?.reason);
+  signal?.addEventListener("abort", abort);
   const timer = setTimeout(() => controller.abort(new Error(`no response within ${timeoutMs} ms`)), timeoutMs);
   try {
     const response = await fetch(url, { method, headers, body, signal: controller.signal, redirect: "manual" });
-    if (!response.body) return response;
-    if (response.ok && !response.headers.get("content-type")?.startsWith("application/json")) {
-      streamedRequests.set(response.body, request);
-      return response;
-    }
+    const isStream = response.ok && !response.headers.get("content-type")?.startsWith("application/json");
+    if (!response.body || isStream) return { response };
     // Reading the body here lets a response that breaks off be retried.
     const content = await response.arrayBuffer();
-    request.signal.removeEventListener("abort", abort);
-    return new Response(content, response);
+    signal?.removeEventListener("abort", abort);
+    return { response, content };
   } catch (error) {
-    request.signal.removeEventListener("abort", abort);
-    request.signal.throwIfAborted();
+    signal?.removeEventListener("abort", abort);
+    signal?.throwIfAborted();
     const cause = (error instanceof Error && error.cause) || error;
     return new ConnectionError(`${method} ${url} failed: ${String(cause)}`, { cause });
   } finally {
@@ -84,17 +111,30 @@ async function send(url: string, request: Request, body: ArrayBuffer | null, tim
   }
 }
 
-async function hadNoEffect(outcome: Response | ConnectionError): Promise<boolean> {
+async function textOf({ response, content }: Reply): Promise<string> {
+  return content ? Buffer.from(content).toString() : response.text();
+}
+
+/** A proxy's error page is not JSON. */
+export function problemOf(text: string): ApiError["problem"] {
+  try {
+    return { ...JSON.parse(text) };
+  } catch {
+    return { detail: text || undefined };
+  }
+}
+
+async function hadNoEffect(outcome: Reply | ConnectionError): Promise<boolean> {
   if (outcome instanceof ConnectionError) return NOT_CONNECTED.has(codeOf(outcome.cause));
-  return NOT_EXECUTED.has(await outcome.clone().json().then(codeOf, () => ""));
+  return NOT_EXECUTED.has(codeOf(problemOf(await textOf(outcome))));
 }
 
 function codeOf(value: unknown): string {
   return typeof value === "object" && value !== null && "code" in value ? String(value.code) : "";
 }
 
-function retryDelay(outcome: Response | ConnectionError, round: number): number {
-  const seconds = outcome instanceof Response ? Number(outcome.headers.get("retry-after")) || 0 : 0;
+function retryDelay(response: Response | undefined, round: number): number {
+  const seconds = Number(response?.headers.get("retry-after")) || 0;
   const backoff = Math.min(RETRY_DELAY_MS_MIN * 2 ** round, RETRY_DELAY_MS_MAX);
   return Math.max(seconds * 1_000, backoff * (0.5 + Math.random() / 2));
 }

@@ -5,6 +5,16 @@ import { z } from "zod";
 import { cancel, client, noop, olderNode, read, startWorker } from "./harness.js";
 
 export function resultTests() {
+  it("the client's middleware sees a start", async () => {
+    const [app, paths] = [new App("middleware"), [] as string[]];
+    const task = app.task("a", {}, noop);
+    await app.sync();
+    const first = await task.run({}, { idempotencyKey: "middleware" });
+    app.client.use({ onRequest: ({ schemaPath }) => void paths.push(schemaPath) });
+    assert.equal((await task.run({}, { idempotencyKey: "middleware" })).id, first.id);
+    assert.deepEqual(paths, ["/api/scheduled-tasks/{id}/run"]);
+  });
+
   for (const node of ["current", "older"]) {
     it(`results and failures are awaited through a node that is ${node}`, async (t) => {
       const app = new App(`results-${node}`, node === "older" ? { address: await olderNode(t) } : {});

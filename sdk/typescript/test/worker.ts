@@ -80,7 +80,7 @@ function stoppingTests() {
       await deployer.sync();
       const upstream = node === "older" ? await olderNode(t) : addresses[0];
       const address = await serve(t, async ({ url = "", headers }, response, body) => {
-        if (url.endsWith("/lease")) arrived.emit("poll");
+        if (url.endsWith(node === "older" ? "/lease" : "/exchange")) arrived.emit("poll");
         const reply = await fetch(upstream + url, { method: "POST", headers: headers as Record<string, string>, body });
         response.writeHead(reply.status, { "content-type": "application/json" }).end(await reply.text());
       });
@@ -129,6 +129,14 @@ function reportingTests() {
     }
     assert.match(`${(await ended(await traced.run({}))).result}`, /^00-\w{32}-\w{16}-/);
     assert.deepEqual(await logs(await ended(await wordy.run({}))), lines.map((line) => `stdout ${line}`));
+  });
+
+  it("a permanent failure is an ordinary one on an older node", async (t) => {
+    const app = new App("permanent-older", { address: await olderNode(t) });
+    const task = app.task("job", {}, () => Promise.reject(new PermanentError("no such order")));
+    await app.sync();
+    startWorker(t, app, { onWarning: noop });
+    assert.match(`${(await ended(await task.run({}))).error}`, /no such order/);
   });
 
   it("lost responses repeat nothing, and concurrency is bounded", async (t) => {

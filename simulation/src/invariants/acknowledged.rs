@@ -70,6 +70,11 @@ impl OperationChecker<'_> {
         {
             found.push(format!("operation {number} created {created} tasks, but had to create all or none"));
         }
+        if let ClientRequest::RunMany(_, count) = operation.wish
+            && ![0, count].contains(&of.len())
+        {
+            found.push(format!("operation {number} started {} of {count} jobs", of.len()));
+        }
         let of_another = |record: &&&Record| {
             let tenant = self.evidence.last.tenant_name(record.header.tenant);
             tenant.is_none_or(|tenant| **tenant != *operation.tenant)
@@ -259,6 +264,9 @@ fn check_present(
         (ClientRequest::Run(_), ClientResponse::Execution(execution)) => {
             has(&|event| event.execution() == Some(*execution))
         }
+        (ClientRequest::RunMany(..), ClientResponse::Executions(jobs)) => {
+            effects.iter().filter_map(|record| record.event.execution()).eq(jobs.iter().copied())
+        }
         (ClientRequest::Publish(_), ClientResponse::Published(id)) => {
             has(&|record| matches!(record, Event::EventPublished { event, .. } if event == id))
         }
@@ -346,6 +354,7 @@ fn missing(checker: &OperationChecker<'_>, operation: &Operation, what: Missing)
             | ClientRequest::Resume(task)
             | ClientRequest::Delete(task)
             | ClientRequest::Run(task)
+            | ClientRequest::RunMany(task, _)
             | ClientRequest::Timer((task, _), _)
             | ClientRequest::ChangeOccurrence(task, ..)
             | ClientRequest::Backfill(task, ..),

@@ -86,6 +86,7 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
         ) => requested == task && same(definition, found),
         (ClientRequest::Pause(requested), Event::TaskPaused { task, .. })
         | (ClientRequest::Resume(requested), Event::TaskResumed { task, .. })
+        | (ClientRequest::RunMany(requested, _), Event::TaskScheduled { task, .. })
         | (ClientRequest::Delete(requested), Event::TaskDeleted { task, .. })
         | (
             ClientRequest::Run(requested),

@@ -155,6 +155,7 @@ fn waiting(evidence: &Evidence) -> BTreeMap<i64, usize> {
 fn has_manual_action(evidence: &Evidence, task: TaskId) -> bool {
     let manual = |request: &ClientRequest| match request {
         ClientRequest::Run(run)
+        | ClientRequest::RunMany(run, _)
         | ClientRequest::Backfill(run, ..)
         | ClientRequest::ChangeOccurrence(run, ..) => *run == task,
         _ => false,

@@ -25,9 +25,9 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
         .operations
         .iter()
         .filter_map(|operation| match operation.wish {
-            ClientRequest::Run(task) | ClientRequest::Backfill(task, ..) => {
-                Some((operation.number.to_string(), task))
-            }
+            ClientRequest::Run(task)
+            | ClientRequest::RunMany(task, _)
+            | ClientRequest::Backfill(task, ..) => Some((operation.number.to_string(), task)),
             _ => None,
         })
         .collect();

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 
 use super::admission_changes::{self, random_in};
 use super::host::NodeRequest;
-use super::{World, first_eight, timer_clients, workflow_clients};
+use super::{World, first_eight, job_client, timer_clients, workflow_clients};
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, CALENDAR, EVENT, FILTER_FIELD, POOL, draw, draw_calendar, draw_idle,
     draw_plain, maybe_add_upstream, prolong,
@@ -422,6 +422,7 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
             ClientRequest::Run(id) => {
                 tasks.run_task(&caller, id).await.map(|row| ClientResponse::Execution(row.id))
             }
+            ClientRequest::RunMany(id, count) => job_client::serve(&service, &caller, id, count).await,
             ClientRequest::Cancel(id) => service
                 .execution_service()
                 .cancel_execution(&caller, id)

@@ -4,15 +4,19 @@
 //! They count a lease from the time of the request, on a clock at least as fast as any node's, and stop
 //! before it expires. Some die in mid-work, and their requests and responses get lost as for clients. Some
 //! send false reports, under a token that was never issued or for another tenant. Those must all be rejected.
+//!
+//! Every other worker uses `exchange`, and sometimes returns an attempt without starting it.
 
 use std::rc::Rc;
 
 use escapement_domain::command::{AttemptOutcome, Idempotency};
 use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::response::Rejection;
 use escapement_domain::timestamp::Span;
-use escapement_service::workers::leasing::{LeaseRequest, LeasedExecution};
+use escapement_formats::json;
+use escapement_service::workers::exchange::{Exchange, ReportOutcome};
+use escapement_service::workers::leasing::{Job, LeaseRequest, LeasedExecution};
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt;
 
@@ -38,6 +42,8 @@ const WAIT_MS: u64 = 1_500;
 const DIES_PER_MILLE: u64 = 40;
 /// Attempts per thousand that start with a false report.
 const FALSE_REPORTS_PER_MILLE: u64 = 60;
+/// Attempts per thousand that a worker with `exchange` returns.
+const RETURNS_PER_MILLE: u64 = 50;
 /// Maximum tries to report an attempt's outcome.
 const REPORT_TRIES_MAX: u32 = 4;
 
@@ -57,7 +63,17 @@ pub(super) async fn work(world: Rc<World>, number: u64) {
         let requester = caller.clone();
         let response = world
             .call_home(tenant, WAIT_MS + REQUEST_TIMEOUT_MS, move |service| {
-                async move { service.worker_service().lease(&requester, &request).await }.boxed_local()
+                async move {
+                    if number.is_multiple_of(2) {
+                        let leased = service.worker_service().lease(&requester, &request).await?;
+                        return Ok(leased.into_iter().map(Lease::of_execution).collect::<Vec<_>>());
+                    }
+                    let fields =
+                        format!(r#""max":{},"lease":"{LEASE_MS}ms","wait":"{WAIT_MS}ms""#, request.most);
+                    let (_, jobs) = exchange(&service, &requester, &request.worker, &fields).await?;
+                    Ok::<_, ServiceError>(jobs.into_iter().map(Lease::of_job).collect())
+                }
+                .boxed_local()
             })
             .await;
         match response {
@@ -68,6 +84,62 @@ pub(super) async fn work(world: Rc<World>, number: u64) {
                 world.pause(20).await;
             }
             Some(Err(_)) | None => world.pause(300).await,
+        }
+    }
+}
+
+async fn exchange(
+    service: &Service,
+    caller: &Caller,
+    worker: &str,
+    fields: &str,
+) -> Result<(Vec<ReportOutcome>, Vec<Job>), ServiceError> {
+    let body = format!(r#"{{"worker":"{worker}",{fields}}}"#);
+    let body = json::parse(body.as_bytes()).map_err(|_| ServiceError::Invalid { faults: Vec::new() })?;
+    let request = Exchange::parse(QUEUE, body).map_err(|faults| ServiceError::Invalid { faults })?;
+    service.worker_service().exchange(caller, &request, || true).await
+}
+
+/// Sends one part of a report through `exchange`. `fields` follow the lease token.
+async fn report(
+    service: &Service,
+    caller: &Caller,
+    (execution, token): (ExecutionId, u64),
+    part: &str,
+    fields: &str,
+) -> Result<ReportOutcome, ServiceError> {
+    let reports =
+        format!(r#""reports":[{{"id":"{execution}","{part}":{{"lease_token":"{token}"{fields}}}}}]"#);
+    let mut outcome = exchange(service, caller, "reporter", &reports).await?.0.remove(0);
+    outcome.error.take().map_or(Ok(outcome), Err)
+}
+
+/// A lease from either call.
+struct Lease {
+    start: AttemptStart,
+    payload: Option<String>,
+    holds: Span,
+    uses_exchange: bool,
+}
+
+impl Lease {
+    fn of_execution(LeasedExecution { row, payload, token, holds, .. }: LeasedExecution) -> Self {
+        let (task, execution, scheduled_at, attempt) = (row.task, row.id, row.scheduled_at, row.attempt);
+        Self {
+            start: AttemptStart { task, execution, scheduled_at, attempt, token },
+            payload,
+            holds,
+            uses_exchange: false,
+        }
+    }
+
+    fn of_job(Job { execution: open, payload, token, holds, .. }: Job) -> Self {
+        let (task, execution, scheduled_at, attempt) = (open.task, open.id, open.scheduled_at, open.attempts);
+        Self {
+            start: AttemptStart { task, execution, scheduled_at, attempt, token },
+            payload,
+            holds,
+            uses_exchange: true,
         }
     }
 }
@@ -88,22 +160,17 @@ enum WorkOutcome {
     Aborted(Ended),
 }
 
-async fn attempt(world: Rc<World>, caller: Caller, leased: LeasedExecution, requested_at: u64) {
+async fn attempt(world: Rc<World>, caller: Caller, leased: Lease, requested_at: u64) {
     let lease_expires_at = requested_at + leased.holds.0;
     if world.context.now() + MARGIN_MS >= lease_expires_at {
         return;
     }
-    let visit = world.target.begin(
-        EXTERNAL_NODE,
-        AttemptStart {
-            task: leased.row.task,
-            execution: leased.row.id,
-            scheduled_at: leased.row.scheduled_at,
-            attempt: leased.row.attempt,
-            token: leased.token,
-        },
-    );
+    let is_returned = leased.uses_exchange && world.context.draw(|rng| rng.per_mille(RETURNS_PER_MILLE));
     let mut leased_attempt = LeasedAttempt { world, caller, leased, lease_expires_at };
+    if is_returned {
+        return leased_attempt.report_outcome(AttemptOutcome::NotStarted).await;
+    }
+    let visit = leased_attempt.world.target.begin(EXTERNAL_NODE, leased_attempt.leased.start);
     if leased_attempt.world.context.draw(|rng| rng.per_mille(FALSE_REPORTS_PER_MILLE)) {
         leased_attempt.send_false_reports().await;
     }
@@ -128,7 +195,7 @@ fn failed(error: &str) -> AttemptOutcome {
 struct LeasedAttempt {
     world: Rc<World>,
     caller: Caller,
-    leased: LeasedExecution,
+    leased: Lease,
     /// When the lease expires, in simulated ms.
     lease_expires_at: u64,
 }
@@ -168,14 +235,21 @@ impl LeasedAttempt {
     async fn heartbeat(&mut self) -> bool {
         let sent = self.world.context.now();
         let caller = self.caller.clone();
-        let execution = self.leased.row.id;
-        let token = self.leased.token;
+        let execution = self.leased.start.execution;
+        let token = self.leased.start.token;
+        let uses_exchange = self.leased.uses_exchange;
         let timeout = REQUEST_TIMEOUT_MS.min(self.lease_expires_at.saturating_sub(MARGIN_MS + sent));
         let heartbeat_response = self
             .world
             .call_home(&self.caller.principal.tenant, timeout, move |service| {
-                async move { service.worker_service().heartbeat(&caller, execution, token).await }
-                    .boxed_local()
+                async move {
+                    if !uses_exchange {
+                        return service.worker_service().heartbeat(&caller, execution, token).await;
+                    }
+                    let outcome = report(&service, &caller, (execution, token), "heartbeat", "").await?;
+                    outcome.extension.ok_or(ServiceError::Unknown)
+                }
+                .boxed_local()
             })
             .await;
         match heartbeat_response {
@@ -194,8 +268,8 @@ impl LeasedAttempt {
     /// Sends false reports: under a token that was never issued, and for another tenant under the right
     /// token.
     async fn send_false_reports(&self) {
-        let execution = self.leased.row.id;
-        let token = self.leased.token;
+        let execution = self.leased.start.execution;
+        let token = self.leased.start.token;
         let stranger = TENANTS.into_iter().find(|tenant| *tenant != self.caller.principal.tenant);
         let stranger = stranger.map_or_else(|| self.caller.clone(), caller_of);
         for (caller, token) in [(self.caller.clone(), token - 1), (stranger, token)] {
@@ -242,20 +316,30 @@ impl LeasedAttempt {
     /// Reports the outcome, retrying until a node responds.
     async fn report_outcome(&self, outcome: AttemptOutcome) {
         let mut digest = [0; 32];
-        digest[..16].copy_from_slice(&self.leased.row.id.0.to_be_bytes());
-        digest[16..24].copy_from_slice(&self.leased.token.to_be_bytes());
-        let key = format!("{}-{}", self.leased.row.id, self.leased.token);
+        digest[..16].copy_from_slice(&self.leased.start.execution.0.to_be_bytes());
+        digest[16..24].copy_from_slice(&self.leased.start.token.to_be_bytes());
+        let key = format!("{}-{}", self.leased.start.execution, self.leased.start.token);
         let caller =
             Caller { idempotency: Some(Idempotency { key: key.into(), digest }), ..self.caller.clone() };
+        let fields = self.leased.uses_exchange.then_some(match outcome {
+            AttemptOutcome::Succeeded(_) => r#","outcome":"succeeded""#,
+            AttemptOutcome::NotStarted => r#","outcome":"not_started""#,
+            _ => r#","outcome":"failed","error":"the worker says no""#,
+        });
         for _ in 0..REPORT_TRIES_MAX {
             let caller = caller.clone();
             let outcome = outcome.clone();
-            let execution = self.leased.row.id;
-            let token = self.leased.token;
+            let execution = self.leased.start.execution;
+            let token = self.leased.start.token;
             let reported = self
                 .world
                 .call_home(&self.caller.principal.tenant, REQUEST_TIMEOUT_MS, move |service| {
                     async move {
+                        if let Some(fields) = fields {
+                            return report(&service, &caller, (execution, token), "completion", fields)
+                                .await
+                                .err();
+                        }
                         service
                             .worker_service()
                             .complete_attempt(&caller, execution, token, outcome)

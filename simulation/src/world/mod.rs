@@ -18,6 +18,7 @@ pub(crate) mod external_workers;
 mod faults;
 mod files;
 mod host;
+mod job_client;
 mod ledger;
 pub mod monitored_jobs;
 mod network;
@@ -247,6 +248,7 @@ impl World {
         }
         if self.settings.profile == Profile::Timers {
             tokio::task::spawn_local(timer_clients::operate(self.clone()));
+            tokio::task::spawn_local(job_client::operate(self.clone()));
         }
         if self.settings.profile.has_agents() {
             agents::start(self);

@@ -101,6 +101,7 @@ impl Target {
 }
 
 /// The identity of a starting attempt.
+#[derive(Clone, Copy)]
 pub(super) struct AttemptStart {
     pub(super) task: TaskId,
     pub(super) execution: ExecutionId,

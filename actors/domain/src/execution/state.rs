@@ -10,6 +10,7 @@ use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use crate::planted::{self, Bug};
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
@@ -255,6 +256,7 @@ impl Execution {
     /// Whether it is in its task's backlog.
     pub(crate) fn is_backlog(&self) -> bool {
         self.binding.as_ref().is_some_and(|binding| binding.is_backlog)
+            && !planted::has(Bug::ForgottenBacklog)
     }
 
     /// The agent that holds its running attempt.

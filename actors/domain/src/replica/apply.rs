@@ -401,6 +401,7 @@ impl<'a> ApplyContext<'a> {
                 self.lease(queue, &Holder::Outside { worker: worker.clone(), lease: *lease }, *most, *wait)
             }
             Request::CompleteAttempt { execution: id, token, outcome } => self.complete(*id, *token, outcome),
+            Request::CompleteAttempts(completions, _) => self.complete_all(completions),
             Request::ReportProgress { execution, token, percent, message, of_node } => {
                 self.progress(*execution, *token, *of_node, *percent, message.clone())
             }

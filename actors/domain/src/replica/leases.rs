@@ -19,7 +19,7 @@ use crate::execution::state::{Execution, Grant, Holder, Stage};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{
     ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, GRANTS_PER_COMMAND_MAX, LEASE_ENDS_PER_COMMAND_MAX,
-    LEASES_PER_COMMAND_MAX,
+    LEASES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX,
 };
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Requirement;
@@ -191,6 +191,24 @@ impl ApplyContext<'_> {
             self.record_agent(open.tenant, deferred);
         }
         Ok(Accepted::Done)
+    }
+
+    pub(super) fn complete_all(
+        &mut self,
+        completions: &[(ExecutionId, u64, AttemptOutcome)],
+    ) -> Result<Accepted, Rejection> {
+        check_limit("results in one report", completions.len(), RESULTS_PER_COMMAND_MAX)?;
+        let mut completed = Vec::with_capacity(completions.len());
+        for (id, token, outcome) in completions {
+            // The proposer repeats the others singly, which records their refusal.
+            let grant = self.replica.executions.get(id).and_then(|open| open.grant());
+            if grant.is_some_and(|grant| grant.token == *token && grant.is_leased())
+                && self.complete(*id, *token, outcome).is_ok()
+            {
+                completed.push((*id, *token));
+            }
+        }
+        Ok(Accepted::Leased(completed))
     }
 
     pub(super) fn end_leases(&mut self, ends: &[LeaseEnd]) -> Result<Accepted, Rejection> {

@@ -253,12 +253,18 @@ async fn jobs_start_in_bulk_and_one_exchange_reports_each_on_its_own() {
         json!({ "id": held[index]["id"], "completion": completion })
     };
     let reports = [end(0, "succeeded"), end(0, "succeeded"), end(1, "done"), end(2, "not_started")];
-    let second = exchange(json!({ "worker": "w", "max": 9, "reports": reports })).await;
+    let second =
+        exchange(json!({ "worker": "w", "max": 9, "with_execution": true, "reports": reports })).await;
     let results = second["reports"].as_array().expect("a list").iter();
     let results: Vec<_> = results.map(|it| json!([it["completed"], it["error"]["status"]])).collect();
     assert_eq!(json!(results), json!([[true, null], [false, 409], [false, 422], [true, null]]));
     let leased: Vec<_> = held.iter().chain(items(&second)).map(|it| &it["id"]).collect();
     assert_eq!(json!(leased), started["ids"]);
+    let job = &items(&second)[0];
+    for field in ["id", "task_id", "task_name", "attempt", "scheduled_at", "parameters", "retry_items"] {
+        assert_eq!(job[field], job["execution"][field], "{field}");
+    }
+    assert!(held[0].get("execution").is_none());
 }
 
 #[actix_web::test]

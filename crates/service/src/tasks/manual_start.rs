@@ -71,8 +71,10 @@ impl<'a> TaskService<'a> {
         let task = self.require_task(caller, id).await?;
         caller.may_start_task(&task)?;
         if !task.takes_jobs() || task.is_metered() {
-            let detail =
-                "a bulk start needs a task with `overlap: allow`, without steps, and with a small definition";
+            let detail = match task.takes_jobs() {
+                true => "the task's definition is too large for a bulk start: start its jobs singly",
+                false => "a bulk start needs a task with `overlap: allow` and without steps",
+            };
             return Err(ServiceError::Invalid {
                 faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
             });

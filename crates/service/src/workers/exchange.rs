@@ -1,28 +1,40 @@
 //! One request in which a worker reports on many attempts and leases the next ones.
 //!
-//! Each report is a command of its own, so one that fails affects no other. They share log entries.
+//! Small completions share a command. One that fails affects no other.
 
 use escapement_actors::intent::Intent;
 use escapement_documents::tasks::worker_name;
+use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::{LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
+use escapement_domain::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
+use escapement_domain::replica::Replica;
+use escapement_domain::response::Accepted;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read};
 use escapement_security::Permission;
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, try_join_all};
 use utoipa::ToSchema;
 
 use super::WorkerService;
-use super::input::{self, CompletionReport, Heartbeat, LEASE_DEFAULT, WAIT_MAX};
-use super::leasing::{LeaseExtension, LeaseRequest, LeasedExecution};
+use super::input::{self, Completion, CompletionReport, Heartbeat, LEASE_DEFAULT};
+use super::leasing::{Job, LeaseExtension, LeaseRequest};
 use super::output::OutputReport;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::executions::ending::WAIT_MAX;
 use crate::limits::gate_input;
 
 /// Reports in one request.
 const REPORTS_MAX: usize = 1_000;
+/// The format version from which completions can share a command.
+const SHARED_COMPLETIONS_SINCE: u8 = 23;
+/// How many share one, and the bytes of JSON of each. Together they fill half of a command.
+const SHARED_COMPLETIONS_MAX: usize = 128;
+const SHARED_COMPLETION_BYTES_MAX: usize = COMMAND_BYTES_MAX / 2 / SHARED_COMPLETIONS_MAX;
+
+/// A report's outcome, and the completion that it still lacks.
+type Ending<'o> = (&'o mut ReportOutcome, Completion);
 
 /// Reports on attempts, and a request for the next ones.
 #[derive(ToSchema)]
@@ -37,6 +49,8 @@ pub struct ExchangeRequest {
     pub lease: Option<String>,
     /// How long to wait if the queue is empty, up to `1m`; only without `reports`. Default: no waiting.
     pub wait: Option<String>,
+    /// Whether each leased job includes its whole `execution`, which is slower. Default: false.
+    pub with_execution: Option<bool>,
     /// Up to 1,000 reports.
     pub reports: Option<Vec<AttemptReport>>,
 }
@@ -60,6 +74,7 @@ pub struct AttemptReport {
 pub struct Exchange<'n> {
     /// The request for executions, which may be for none.
     pub lease: LeaseRequest,
+    with_execution: bool,
     reports: Vec<Report<'n>>,
 }
 
@@ -123,6 +138,7 @@ impl<'n> Exchange<'n> {
         let most = fields.read("max", errors, read::integer(0..=LEASES_PER_COMMAND_MAX as u32)).unwrap_or(0);
         let lease = fields.read("lease", errors, read::span(LEASE_MIN..=LEASE_MAX)).unwrap_or(LEASE_DEFAULT);
         let wait = fields.read("wait", errors, read::span(Span::ZERO..=WAIT_MAX)).unwrap_or(Span::ZERO);
+        let with_execution = fields.read("with_execution", errors, Field::boolean).unwrap_or(false);
         let listed =
             fields.take("reports").and_then(|list| list.elements_up_to(REPORTS_MAX, "reports", errors));
         let reports: Vec<_> = listed.iter().flatten().filter_map(|it| read_report(it, errors)).collect();
@@ -134,7 +150,7 @@ impl<'n> Exchange<'n> {
             );
         }
         let lease = LeaseRequest { queue: queue.ok()?, worker: worker?.into(), most, lease, wait };
-        Some(Self { lease, reports })
+        Some(Self { lease, with_execution, reports })
     }
 }
 
@@ -151,15 +167,33 @@ impl WorkerService<'_> {
     /// applies to the lease.
     ///
     /// # Errors
-    /// [`ServiceError`], if the lease fails. The reports may have taken effect.
+    /// [`ServiceError`], if the lease or a shared command fails. The reports and the lease may have taken effect.
     pub async fn exchange(
         self,
         caller: &Caller,
-        Exchange { lease, reports }: &Exchange<'_>,
+        Exchange { lease, with_execution, reports }: &Exchange<'_>,
         is_authorized: impl Fn() -> bool,
-    ) -> Result<(Vec<ReportOutcome>, Vec<LeasedExecution>), ServiceError> {
+    ) -> Result<(Vec<ReportOutcome>, Vec<Job>), ServiceError> {
         caller.may(Permission::Work)?;
-        let outcomes = join_all(reports.iter().map(async |report| {
+        let outcomes = self.execute_reports(caller, reports);
+        let leased = async {
+            if lease.most == 0 {
+                Ok(Vec::new())
+            } else {
+                self.lease_jobs(caller, lease, *with_execution, &is_authorized).await
+            }
+        };
+        // The reports are polled first, so that the capacity which they free is usually there for the lease.
+        let (outcomes, leased) = join(outcomes, leased).await;
+        Ok((outcomes?, leased?))
+    }
+
+    async fn execute_reports(
+        self,
+        caller: &Caller,
+        reports: &[Report<'_>],
+    ) -> Result<Vec<ReportOutcome>, ServiceError> {
+        let prepared = join_all(reports.iter().map(async |report| {
             let mut outcome = ReportOutcome {
                 id: report.id,
                 stored: None,
@@ -167,27 +201,57 @@ impl WorkerService<'_> {
                 is_completed: false,
                 error: None,
             };
-            outcome.error = self.execute_report(caller, report, &mut outcome).await.err();
-            outcome
+            let completion = self.prepare(caller, report, &mut outcome).await;
+            let completion = completion.map_err(|error| outcome.error = Some(error)).ok().flatten();
+            (outcome, completion)
         }));
-        let leased = async {
-            if lease.most == 0 {
-                Ok(Vec::new())
-            } else {
-                self.lease_while(caller, lease, is_authorized).await
-            }
-        };
-        // The reports are polled first, so that the capacity which they free is usually there for the lease.
-        let (outcomes, leased) = join(outcomes, leased).await;
-        Ok((outcomes, leased?))
+        let (mut outcomes, completions): (Vec<_>, Vec<_>) = prepared.await.into_iter().unzip();
+        let can_share = self.deps.machine.read(Replica::format) >= SHARED_COMPLETIONS_SINCE;
+        let (mut shared, mut single) = (Vec::new(), Vec::new());
+        for ((report, outcome), completion) in reports.iter().zip(&mut outcomes).zip(completions) {
+            let is_small = report.completion.is_some_and(|it| it.text().len() <= SHARED_COMPLETION_BYTES_MAX);
+            if can_share && is_small { &mut shared } else { &mut single }
+                .extend(completion.map(|it| (outcome, it)));
+        }
+        let shared =
+            shared.chunks_mut(SHARED_COMPLETIONS_MAX).map(|chunk| self.complete_together(caller, chunk));
+        join(try_join_all(shared), join_all(single.iter_mut().map(|it| self.complete_alone(caller, it))))
+            .await
+            .0?;
+        Ok(outcomes)
     }
 
-    async fn execute_report(
+    async fn complete_together(self, caller: &Caller, ending: &mut [Ending<'_>]) -> Result<(), ServiceError> {
+        let completions =
+            ending.iter().map(|(it, completion)| (it.id, completion.token, completion.outcome.clone()));
+        let request = Request::CompleteAttempts(completions.collect(), Since);
+        let committed = self.execute_with_key(caller, None, Intent::Shared(request)).await?;
+        let Accepted::Leased(completed) = committed.accepted else {
+            return Err(ServiceError::internal("unexpected response to completions"));
+        };
+        let mut completed = completed.into_iter().peekable();
+        for (outcome, completion) in ending.iter_mut() {
+            outcome.is_completed = completed.next_if_eq(&(outcome.id, completion.token)).is_some();
+        }
+        let refused = ending.iter_mut().filter(|(outcome, _)| !outcome.is_completed);
+        join_all(refused.map(|it| self.complete_alone(caller, it))).await;
+        Ok(())
+    }
+
+    async fn complete_alone(self, caller: &Caller, (outcome, completion): &mut Ending<'_>) {
+        let Completion { token, outcome: reported } = completion.clone();
+        let request = Request::CompleteAttempt { execution: outcome.id, token, outcome: reported };
+        outcome.error = self.execute_with_key(caller, None, Intent::Shared(request)).await.err();
+        outcome.is_completed = outcome.error.is_none();
+    }
+
+    /// Executes the parts of a report before its completion, and returns that.
+    async fn prepare(
         self,
         caller: &Caller,
         report: &Report<'_>,
         outcome: &mut ReportOutcome,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<Option<Completion>, ServiceError> {
         let execution = report.id;
         if caller.principal.limits.as_ref().is_some_and(|limits| limits.restricts_resources()) {
             self.access_service().reach_work(caller, execution).await?;
@@ -203,14 +267,8 @@ impl WorkerService<'_> {
             let token = input::heartbeat(node).map_err(invalid("heartbeat"))?;
             outcome.extension = Some(self.heartbeat(caller, execution, token).await?);
         }
-        if let Some(node) = report.completion.filter(|_| !lacks_output) {
-            let bytes_max = self.result_bytes_max(execution).await?;
-            let completion = input::completion_within(node, bytes_max).map_err(invalid("completion"))?;
-            let request =
-                Request::CompleteAttempt { execution, token: completion.token, outcome: completion.outcome };
-            self.execute_with_key(caller, None, Intent::Shared(request)).await?;
-            outcome.is_completed = true;
-        }
-        Ok(())
+        let Some(node) = report.completion.filter(|_| !lacks_output) else { return Ok(None) };
+        let bytes_max = self.result_bytes_max(execution).await?;
+        input::completion_within(node, bytes_max).map(Some).map_err(invalid("completion"))
     }
 }

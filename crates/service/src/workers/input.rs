@@ -21,12 +21,11 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::leasing;
+use crate::executions::ending::WAIT_MAX;
 use crate::limits::gate_input;
 
 /// Default lease duration.
 pub(super) const LEASE_DEFAULT: Span = Span::minutes(1);
-/// The longest that a worker may wait for work in one call.
-pub(super) const WAIT_MAX: Span = Span::minutes(1);
 /// The field that proves who holds an attempt.
 const LEASE_TOKEN: &str = "lease_token";
 /// A token that no attempt has. It is rejected like a stale one.

@@ -11,6 +11,7 @@ use escapement_actors::queue_watch::Ticket;
 use escapement_boxed::boxed;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::{Failure, FailureClass};
+use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::{Accepted, Rejection};
@@ -28,6 +29,9 @@ use crate::read_models::{ExecutionRow, HistoryError};
 
 /// How often a waiting lease request checks that its caller is still authorized.
 const AUTHORIZATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long after its commit a lease is returned in full without a heartbeat, which would take about as long.
+const FRESH_LEASE_AGE_MAX: Duration = Duration::from_millis(10);
 
 /// A worker's request for work from a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,9 +61,30 @@ pub struct LeasedExecution {
     pub token: u64,
     /// How long the lease lasts from now without a heartbeat; never beyond the attempt's timeout.
     pub holds: Span,
-    /// When the lease expires, by the leader's clock, or by this node's if the request has an idempotency
-    /// key.
+    /// When the lease expires, by the leader's clock, or by this node's if the response may be a replay.
     pub until: Timestamp,
+}
+
+/// What a worker needs to run an attempt. It comes from the replicated state, so it does not wait for the read models.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Job {
+    /// The execution, as it was leased.
+    pub execution: Arc<Execution>,
+    /// The name of its task, unless that is deleted.
+    pub task_name: Option<String>,
+    /// See [`LeasedExecution::payload`].
+    pub payload: Option<String>,
+    /// See [`LeasedExecution::parameters`].
+    pub parameters: Option<String>,
+    /// The fencing token.
+    pub token: u64,
+    /// See [`LeasedExecution::holds`].
+    pub holds: Span,
+    /// See [`LeasedExecution::until`].
+    pub until: Timestamp,
+    /// Its row in the history, if that was requested.
+    pub row: Option<Arc<ExecutionRow>>,
 }
 
 /// A worker's progress report.
@@ -107,9 +132,27 @@ impl<'a> WorkerService<'a> {
         request: &LeaseRequest,
         is_authorized: impl Fn() -> bool,
     ) -> Result<Vec<LeasedExecution>, ServiceError> {
+        let leased = |Job { row, payload, parameters, token, holds, until, .. }| {
+            Some(LeasedExecution { row: row?, payload, parameters, token, holds, until })
+        };
+        Ok(self
+            .lease_jobs(caller, request, true, &is_authorized)
+            .await?
+            .into_iter()
+            .filter_map(leased)
+            .collect())
+    }
+
+    pub(super) async fn lease_jobs(
+        self,
+        caller: &Caller,
+        request: &LeaseRequest,
+        with_rows: bool,
+        is_authorized: &impl Fn() -> bool,
+    ) -> Result<Vec<Job>, ServiceError> {
         caller.may(Permission::Work)?;
         // Without complete read models, this node could not return what it leased.
-        if !self.deps.read_models.complete() {
+        if with_rows && !self.deps.read_models.complete() {
             return Err(HistoryError::Incomplete.into());
         }
         let clock = self.clock();
@@ -130,7 +173,14 @@ impl<'a> WorkerService<'a> {
                 lease: request.lease,
                 wait: Span(u64::try_from(left).unwrap_or(u64::MAX)),
             });
+            let (leadership, applied) = (*self.deps.log.leadership().borrow(), self.deps.machine.applied());
             let committed = self.execute(caller, intent).await?;
+            // Only the leader can tell that a response is no replay of an earlier one with the same key.
+            let has_led = leadership.leading && *self.deps.log.leadership().borrow() == leadership;
+            let fresh_since = match caller.idempotency {
+                None => Some(requested_at),
+                Some(_) => (has_led && committed.index > applied).then(|| clock.monotonic()),
+            };
             if let Some(ticket) = &mut woken_by {
                 ticket.served();
             }
@@ -138,10 +188,15 @@ impl<'a> WorkerService<'a> {
                 return Err(ServiceError::internal("unexpected response to a lease command"));
             };
             if !leased.is_empty() {
-                let views = leased.into_iter().map(|(id, token)| {
-                    self.leased(caller, committed.index, id, token, request.lease, requested_at)
+                let jobs = leased.into_iter().map(async |(id, token)| {
+                    let row = if with_rows {
+                        Some(self.task_service().recorded_execution(caller, committed.index, id).await?)
+                    } else {
+                        None
+                    };
+                    self.job(caller, row, id, token, request.lease, fresh_since).await
                 });
-                return Ok(try_join_all(views).await?.into_iter().flatten().collect());
+                return Ok(try_join_all(jobs).await?.into_iter().flatten().collect());
             }
             let left = deadline.saturating_sub(clock.monotonic());
             let Some(mut ticket) = ticket.filter(|_| !left.is_zero()) else { return Ok(Vec::new()) };
@@ -170,23 +225,22 @@ impl<'a> WorkerService<'a> {
     }
 
     /// Builds the worker's view of a leased execution; `None` if another command has ended it meanwhile.
-    async fn leased(
+    async fn job(
         self,
         caller: &Caller,
-        index: u64,
+        row: Option<Arc<ExecutionRow>>,
         id: ExecutionId,
         token: u64,
         lease: Span,
-        requested_at: Duration,
-    ) -> Result<Option<LeasedExecution>, ServiceError> {
-        let row = self.task_service().recorded_execution(caller, index, id).await?;
+        fresh_since: Option<Duration>,
+    ) -> Result<Option<Job>, ServiceError> {
         let held = self.deps.machine.read(|replica| {
             let open = replica.execution(id)?;
             let grant = open.grant().filter(|grant| grant.token == token)?;
             let lease = lease.min(open.rules.timeout);
             let whole = replica.step_of(open).map_or(&**open, |(whole, ..)| whole);
             Some((
-                open.definition.clone(),
+                open.clone(),
                 replica.cause_of(open),
                 replica.values_of(open),
                 whole.parameters().map(str::to_owned),
@@ -194,32 +248,33 @@ impl<'a> WorkerService<'a> {
                 grant.since,
             ))
         });
-        let Some((definition, cause, values, parameters, lease, since)) = held else { return Ok(None) };
-        let Some((holds, until)) =
-            self.remaining_lease(caller, id, token, lease, since, requested_at).await?
+        let Some((execution, cause, values, parameters, lease, since)) = held else { return Ok(None) };
+        let Some((holds, until)) = self.remaining_lease(caller, id, token, lease, since, fresh_since).await?
         else {
             return Ok(None);
         };
-        let action = match (inputs::action_of(definition.open_definition()?, cause.as_deref()), values) {
-            (Ok(action), Some(values)) => with_checked_values(action, &values),
-            (action, _) => action.map_err(|error| error.to_string()),
-        };
+        let action =
+            match (inputs::action_of(execution.definition.open_definition()?, cause.as_deref()), values) {
+                (Ok(action), Some(values)) => with_checked_values(action, &values),
+                (action, _) => action.map_err(|error| error.to_string()),
+            };
         let payload = match action {
             Ok(Action::Queue { payload, .. }) => payload,
             Ok(_) => None,
             Err(error) => {
                 let failure = Failure { class: FailureClass::Inputs, ..Failure::new(error) };
-                self.end_unstarted(caller, row.task, id, token, failure).await?;
+                self.end_unstarted(caller, execution.task, id, token, failure).await?;
                 return Ok(None);
             }
         };
-        Ok(Some(LeasedExecution { row, payload, parameters, token, holds, until }))
+        let task_name = self.workflow_service().task_name(caller.tenant(), execution.task);
+        Ok(Some(Job { execution, task_name, payload, parameters, token, holds, until, row }))
     }
 
     /// Returns how long a lease still lasts and when it expires; `None` if it has ended.
     ///
-    /// A fresh lease started no earlier than its request, whatever this node's clock says. With an
-    /// idempotency key the response may be a replay, so only the leader knows the expiry. A worker that
+    /// A fresh lease started no earlier than its request, whatever this node's clock says. Otherwise
+    /// the response may be a replay, so only the leader knows the expiry. A worker that
     /// repeats its request is alive, so the request counts as a heartbeat.
     async fn remaining_lease(
         self,
@@ -228,12 +283,16 @@ impl<'a> WorkerService<'a> {
         token: u64,
         lease: Span,
         since: Timestamp,
-        requested_at: Duration,
+        fresh_since: Option<Duration>,
     ) -> Result<Option<(Span, Timestamp)>, ServiceError> {
-        if caller.idempotency.is_none() {
-            let took = self.clock().monotonic().saturating_sub(requested_at);
-            let took = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-            return Ok(Some((Span(lease.0.saturating_sub(took)), since.plus(lease))));
+        match fresh_since.map(|at| self.clock().monotonic().saturating_sub(at)) {
+            Some(took) if caller.idempotency.is_none() => {
+                let took = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+                return Ok(Some((Span(lease.0.saturating_sub(took)), since.plus(lease))));
+            }
+            // The SDKs take a shortened lease for the attempt's timeout.
+            Some(took) if took <= FRESH_LEASE_AGE_MAX => return Ok(Some((lease, since.plus(lease)))),
+            Some(_) | None => {}
         }
         match self.heartbeat(caller, execution, token).await {
             Ok(extension) => Ok(Some((extension.holds.min(lease), extension.until))),

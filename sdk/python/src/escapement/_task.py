@@ -30,7 +30,8 @@ T = TypeVar("T")
 TIMER_OPTIONS = {"key", "delay", "at", "max_delay", "idempotency_key"}
 RUNS_PER_REQUEST_MAX = 1000
 # Below the limit of 1 MiB for a body.
-RUNS_BYTES_MAX = 1_000_000
+# Leaves room below the 256 KiB of a command.
+RUNS_BYTES_MAX = 200_000
 
 
 def in_thread(method: Callable[Concatenate[Any, Q], T]) -> Callable[Concatenate[Any, Q], Coroutine[Any, Any, T]]:
@@ -52,8 +53,10 @@ def encode_result(result: object) -> Any:
 
 
 def _lacks_bulk_start(error: ApiError) -> bool:
-    """Whether the node or the cluster's format is too old, or the API key is limited to other calls."""
-    return error.status in (403, 404, 405) or (error.status == 422 and "format" in error.problem.get("detail", ""))
+    """Whether single starts may work: the cluster is too old, the API key is limited, or the task is too large."""
+    is_about_jobs = any(one["pointer"].startswith("/runs") for one in error.problem.get("errors") or [])
+    is_final = is_about_jobs or error.code in ("limit_reached", "quota_reached", "idempotency_key_reused")
+    return error.status in (403, 404, 405) or (error.status == 422 and not is_final)
 
 
 def _chunks(runs: list[Any]) -> Iterator[list[Any]]:
@@ -104,6 +107,7 @@ class Task(Generic[P, R]):
         self.name = definition["name"]
         self.parameters = parameters_of(function)
         self.definition = definition
+        self._cached_id: tuple[object, str] | None = None
         definition["parameters"] = {name: parameter.schema for name, parameter in self.parameters.items()}
         if definition["trigger"]["type"] == "timer" and (taken := TIMER_OPTIONS & self.parameters.keys()):
             raise TypeError(f"rename the parameter {min(taken)} of {self.name}: it is an option of set_timer")
@@ -172,7 +176,7 @@ class Task(Generic[P, R]):
         >>> add.run(1, 2).result(timeout=10)
         """
         body = self._run_body(*args, **kwargs)
-        return StartedJob(self, self.app.client.run_task(self._id(), body))
+        return StartedJob(self, self._with_id(lambda task_id: self.app.client.run_task(task_id, body)))
 
     async def run_async(self, /, *args: P.args, **kwargs: P.kwargs) -> StartedJob[R]:
         """`run` for asyncio."""
@@ -232,11 +236,24 @@ class Task(Generic[P, R]):
     def _id(self) -> str:
         return self._creating(lambda: self.app.client.get_task_by_name(self.name, consistency="linearizable"))["id"]
 
+    def _with_id(self, request: Callable[[str], T]) -> T:
+        client = self.app.client
+        if self._cached_id and self._cached_id[0] is client:
+            try:
+                return request(self._cached_id[1])
+            except ApiError as error:
+                # The task may have been deleted and created again, with another id.
+                if error.status != 404:
+                    raise
+        task_id = self._id()
+        self._cached_id = (client, task_id)
+        return request(task_id)
+
     def _start(self, task_id: str, runs: list[Any], key: str | None) -> Iterator[Mapping[str, Any]]:
         try:
             ids = self.app.client.run_task_many(task_id, {"runs": runs}, idempotency_key=key)["ids"]
         except ApiError as error:
-            if not _lacks_bulk_start(error):
+            if self.definition.get("overlap") != "allow" or not _lacks_bulk_start(error):
                 raise
         else:
             yield from ({"id": execution_id} for execution_id in ids)

@@ -113,8 +113,9 @@ Event = TypedDict("Event", {"actor": str, "at": str, "clock_ahead_ms": NotRequir
 EventChannel = TypedDict("EventChannel", {"event": str, "type": Literal['event']})
 EventTrigger = TypedDict("EventTrigger", {"filter": NotRequired[dict[str, Any]], "name": str, "type": Literal['event']})
 ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
-    "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None], "worker": str})
-ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[Leased]", "reports": "list[ReportResult]"})
+    "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None],
+    "with_execution": NotRequired[bool | None], "worker": str})
+ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[LeasedJob]", "reports": "list[ReportResult]"})
 Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]", "clock_ahead_ms": int | None,
     "correlation_id": str, "error": str | None, "finished_at": str | None, "fired_at": str | None,
     "host": NotRequired[str | None], "id": str, "is_workflow": bool, "lateness_ms": int | None, "log_index": int,
@@ -185,6 +186,10 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]", "cloc
     "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
     "timer_key": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
     "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
+LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
+    "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
+    "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
+    "timer_key": str | None, "traceparent": str})
 LegalHold = TypedDict("LegalHold", {"name": str, "placed_at": str, "placed_by": str, "reason": str,
     "task_id": str | None, "task_name": str | None})
 Limit = TypedDict("Limit", {"kind": "LimitKind", "max_concurrent": int, "name": str, "rate": NotRequired[str | None],

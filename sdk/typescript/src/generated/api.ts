@@ -4359,6 +4359,8 @@ export interface components {
             reports?: components["schemas"]["AttemptReport"][] | null;
             /** @description How long to wait if the queue is empty, up to `1m`; only without `reports`. Default: no waiting. */
             wait?: string | null;
+            /** @description Whether each leased job includes its whole `execution`, which is slower. Default: false. */
+            with_execution?: boolean | null;
             /**
              * @description The worker's name, shown in attempts.
              * @example runner-7
@@ -4367,8 +4369,8 @@ export interface components {
         };
         /** @description The response to a worker's reports and its request for executions. */
         ExchangeResponse: {
-            /** @description The leased executions. */
-            items: components["schemas"]["Leased"][];
+            /** @description The leased jobs. */
+            items: components["schemas"]["LeasedJob"][];
             /** @description The result of each report, in the order of the request. */
             reports: components["schemas"]["ReportResult"][];
         };
@@ -5062,6 +5064,25 @@ export interface components {
             /** @description The task's payload for the worker. */
             payload: unknown;
             /** @description The attempt's W3C trace context, to use as the parent of the worker's spans. */
+            traceparent: string;
+        };
+        /** @description A lease with only the fields that a worker needs. They mean the same as those of `Leased`. */
+        LeasedJob: {
+            /** Format: int32 */
+            attempt: number;
+            execution?: components["schemas"]["Execution"] | null;
+            id: string;
+            /** Format: int64 */
+            lease_ms: number;
+            lease_token: string;
+            lease_until: string;
+            parameters: Record<string, unknown> | null;
+            payload: unknown;
+            retry_items: unknown[] | null;
+            scheduled_at: string;
+            task_id: string;
+            task_name: string | null;
+            timer_key: string | null;
             traceparent: string;
         };
         /** @description A legal hold. */

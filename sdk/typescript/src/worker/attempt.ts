@@ -3,7 +3,7 @@
 // A job that fails after a timeout or a lost lease is not reported, and one that fails after a shutdown is reported as
 // interrupted. An interruption therefore uses up none of the task's retries.
 //
-// Most jobs end before their first heartbeat and write nothing, so an attempt starts with nothing but two timers.
+// Most jobs end before their first heartbeat and write nothing, so an attempt starts with nothing but one timer.
 import type { Schemas } from "../client.js";
 import type { ApiError, StopReason } from "../errors.js";
 import type { Exchange } from "./exchange.js";
@@ -35,7 +35,7 @@ export class Attempt {
 
   constructor(
     private readonly job: number,
-    private readonly execution: Schemas["Leased"],
+    private readonly execution: Schemas["LeasedJob"],
     private readonly stopFlag: Int32Array,
     private readonly environment: Environment,
   ) {
@@ -116,6 +116,7 @@ export class Attempt {
 
   async #sendHeartbeat(): Promise<void> {
     const sentAt = performance.now();
+    this.#watchExpiry();
     try {
       const extension = await this.environment.exchange.heartbeat(this.execution);
       if (this.#isReleased) return;
@@ -133,8 +134,14 @@ export class Attempt {
     this.#reasonAtExpiry = grantedMs < leaseMs ? "timeout" : "lease_lost";
     this.#expiresAt = from + grantedMs;
     clearTimeout(this.#expiry);
-    this.#expiry = setTimeout(() => this.#expire(), Math.max(0, Math.ceil(this.#expiresAt - performance.now())));
-    this.#heartbeat = setTimeout(() => void this.#sendHeartbeat(), Math.min(leaseMs / 6, HEARTBEAT_INTERVAL_MS_MAX));
+    this.#expiry = undefined;
+    const intervalMs = Math.min(leaseMs / 6, HEARTBEAT_INTERVAL_MS_MAX);
+    if (this.#expiresAt - performance.now() <= intervalMs) this.#watchExpiry();
+    this.#heartbeat = setTimeout(() => void this.#sendHeartbeat(), intervalMs);
+  }
+
+  #watchExpiry(): void {
+    this.#expiry ??= setTimeout(() => this.#expire(), Math.max(0, Math.ceil(this.#expiresAt - performance.now())));
   }
 
   #expire(): void {

@@ -20,7 +20,7 @@ const UNSUPPORTED_STATUSES = [403, 404, 405];
 /** How long until `exchange` is tried again, since the node may have been upgraded. */
 const UNSUPPORTED_MS = 60_000;
 
-type Lease = Pick<Schemas["Leased"], "id" | "lease_token" | "traceparent">;
+type Lease = Pick<Schemas["LeasedJob"], "id" | "lease_token" | "traceparent">;
 type Part = "heartbeat" | "output" | "completion";
 type Outcome = Schemas["ReportResult"];
 type Exchanged = Partial<Pick<Outcome, "heartbeat" | "output">>;
@@ -38,7 +38,7 @@ export interface Slots {
   /** The number of attempts that have not been reported yet. */
   held(): number;
   /** Reserves slots for the successors of `ending` attempts. `fill` must be called, with the leases if any. */
-  reserve(ending: number): { max: number; fill(leased: Schemas["Leased"][]): void };
+  reserve(ending: number): { max: number; fill(leased: Schemas["LeasedJob"][]): void };
 }
 
 export class Exchange {
@@ -56,6 +56,25 @@ export class Exchange {
     private readonly slots: Slots,
     private readonly warn: (text: string) => void,
   ) {}
+
+  /** Waits for up to `max` jobs. A repetition with the same `key` returns the same ones. */
+  async poll(max: number, key: string): Promise<Schemas["LeasedJob"][]> {
+    const { queue, name, leaseMs, pollMs } = this.settings;
+    const json = JSON.stringify({ worker: name, max, lease: `${leaseMs}ms`, wait: `${pollMs}ms` });
+    const call = { target: queue, json, timeoutMs: pollMs + failoverMs(this.settings), headers: { "idempotency-key": key } };
+    if (performance.now() >= this.#unsupportedUntil) {
+      try {
+        return (await this.nodes.post("/api/workers/{queue}/exchange", call)).items;
+      } catch (error) {
+        if (!isPermanent(error) || !UNSUPPORTED_STATUSES.includes(error.status)) throw error;
+        this.#unsupportedUntil = performance.now() + UNSUPPORTED_MS;
+      }
+    }
+    // A key belongs to one route.
+    const headers = { "idempotency-key": `${key}:lease` };
+    const { items } = await this.nodes.post("/api/workers/{queue}/lease", { ...call, headers });
+    return items.map((item) => ({ ...item, timer_key: item.timer_key ?? null }));
+  }
 
   async heartbeat({ id, lease_token }: Lease): Promise<Schemas["LeaseExtension"]> {
     const { heartbeat } = await this.#enqueue("heartbeat", id, { lease_token }, async (call) => ({
@@ -136,7 +155,7 @@ export class Exchange {
   }
 
   /** Settles every report of the batch, and returns the new leases. */
-  async #send(part: Part, batch: Pending[], max: number): Promise<Schemas["Leased"][]> {
+  async #send(part: Part, batch: Pending[], max: number): Promise<Schemas["LeasedJob"][]> {
     const { queue, name, leaseMs } = this.settings;
     const reports = batch.map((pending) => pending.json).join(",");
     const json = `{"worker":${JSON.stringify(name)},"max":${max},"lease":"${leaseMs}ms","reports":[${reports}]}`;
@@ -165,7 +184,7 @@ export class Exchange {
 }
 
 /** A node that hangs must leave time to renew the lease through another one. */
-export function failoverMs({ connection, leaseMs }: Settings): number {
+function failoverMs({ connection, leaseMs }: Settings): number {
   return Math.min(connection.timeoutMs, leaseMs / 4);
 }
 

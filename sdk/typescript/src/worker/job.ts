@@ -1,8 +1,9 @@
 // Runs one handler on the application's thread.
 import { format, inspect } from "node:util";
+import type { Schemas } from "../client.js";
 import { JobFailure, JobStopped, PermanentError } from "../errors.js";
 import { currentJob } from "./capture.js";
-import { STOP_REASONS, type Assignment, type Progress, type Report, type ToLeaseThread } from "./messages.js";
+import { STOP_REASONS, type Progress, type Report, type ToLeaseThread } from "./messages.js";
 import { JobOutput, truncate } from "./output.js";
 
 export const ERROR_BYTES_MAX = 4 * 1024;
@@ -36,16 +37,31 @@ export interface Context {
 
 export type Handler = (ctx: Context, parameters: unknown) => unknown;
 
+const GET_SIGNAL = Symbol("getSignal");
+/** A getter in an object literal would give each context a hidden class of its own, which costs more than an empty job. */
+const SIGNAL_PROPERTY = {
+  enumerable: true,
+  configurable: true,
+  get(this: { [GET_SIGNAL]: () => AbortSignal }) {
+    return this[GET_SIGNAL]();
+  },
+};
+
 export class Job {
   /** Created on first use, because it costs more than an empty job. */
   #lazyController: AbortController | undefined;
 
   constructor(
-    private readonly assignment: Assignment,
-    private readonly stopFlags: Int32Array,
+    private readonly job: number,
+    private readonly leased: Schemas["LeasedJob"],
+    private readonly readStopFlag: () => number,
     private readonly post: (message: ToLeaseThread) => void,
     private readonly warn: (text: string) => void,
   ) {}
+
+  get taskName(): string {
+    return this.leased.task_name ?? this.leased.task_id;
+  }
 
   get #controller(): AbortController {
     return (this.#lazyController ??= new AbortController());
@@ -53,7 +69,7 @@ export class Job {
 
   /** Aborts the job's signal if the lease thread has set the stop flag. */
   checkStopFlag(): void {
-    const reason = STOP_REASONS[Atomics.load(this.stopFlags, this.assignment.flag)];
+    const reason = STOP_REASONS[this.readStopFlag()];
     if (reason) this.#controller.abort(new JobStopped(reason));
   }
 
@@ -63,7 +79,8 @@ export class Job {
   }
 
   async run(handler: Handler | undefined, captureOutput: boolean): Promise<void> {
-    const { job, taskName, traceparent, parameters } = this.assignment;
+    const { job, taskName } = this;
+    const { traceparent, parameters } = this.leased;
     if (!handler) this.warn(`this worker has no handler for ${taskName}, and hands its job back`);
     // The attempt may have ended while another job blocked the event loop.
     this.checkStopFlag();
@@ -81,33 +98,32 @@ export class Job {
     }
     output.close();
     // Not batched, because the next job may block the event loop.
-    this.post({ type: "finish", job, report: asJson(report) });
+    const isPlain = report.outcome === "succeeded" && report.result === undefined;
+    this.post(isPlain ? job : { type: "finish", job, report: asJson(report) });
   }
 
   #context(output: JobOutput): Context {
-    const { assignment } = this;
-    const getSignal = () => this.#controller.signal;
-    return {
-      executionId: assignment.id,
-      taskName: assignment.taskName,
-      attempt: assignment.attempt,
-      fencingToken: Number(assignment.lease_token),
-      scheduledAt: new Date(assignment.scheduled_at),
-      timerKey: assignment.timer_key ?? null,
-      retryItems: assignment.retry_items,
-      traceparent: assignment.traceparent,
-      get signal() {
-        return getSignal();
-      },
+    const { leased } = this;
+    const context: Omit<Context, "signal"> & { [GET_SIGNAL]: () => AbortSignal } = {
+      executionId: leased.id,
+      taskName: this.taskName,
+      attempt: leased.attempt,
+      fencingToken: Number(leased.lease_token),
+      scheduledAt: new Date(leased.scheduled_at),
+      timerKey: leased.timer_key ?? null,
+      retryItems: leased.retry_items,
+      traceparent: leased.traceparent,
+      [GET_SIGNAL]: () => this.#controller.signal,
       throwIfStopped: () => {
         this.checkStopFlag();
         this.#lazyController?.signal.throwIfAborted();
       },
       log: (...values) => output.write("stdout", `${format(...values)}\n`),
       progress: (percent, message) => {
-        this.post({ type: "progress", job: assignment.job, progress: progressOf(percent, message) });
+        this.post({ type: "progress", job: this.job, progress: progressOf(percent, message) });
       },
     };
+    return Object.defineProperty(context, "signal", SIGNAL_PROPERTY) as typeof context & Context;
   }
 }
 

@@ -29,17 +29,19 @@ export const STOP_REASONS: readonly (StopReason | undefined)[] = [
   "shutdown",
 ];
 
-export type Assignment = ReturnType<typeof assignmentOf>;
-
-/** The fields that a job needs, since copying between threads is costly. `flag` is its index in `stopFlags`. */
-export function assignmentOf(job: number, flag: number, execution: Schemas["Leased"]) {
-  const { id, attempt, lease_token, scheduled_at, timer_key, retry_items, traceparent, parameters } = execution;
-  const taskName = execution.task_name ?? execution.task_id;
-  return { job, flag, id, taskName, attempt, lease_token, scheduled_at, timer_key, retry_items, traceparent, parameters };
+/** A job's local number is `firstJob` plus its index in `jobs`, and its stop flag is at that index. */
+export interface Start {
+  type: "start";
+  firstJob: number;
+  /** A list of `LeasedJob` as JSON, which is faster to copy between threads than objects. */
+  jobs: string;
+  stopFlags: Int32Array;
 }
 
 /** `job` is a local number, because a worker can hold two attempts of one execution. */
 export type ToLeaseThread =
+  /** That job has succeeded without a result. */
+  | number
   | { type: "line"; job: number; line: Line }
   | { type: "progress"; job: number; progress: Progress }
   | { type: "finish"; job: number; report: Report }
@@ -47,7 +49,7 @@ export type ToLeaseThread =
   | { type: "interrupt" };
 
 export type FromLeaseThread =
-  | { type: "start"; assignments: Assignment[]; stopFlags: Int32Array }
+  | Start
   | { type: "stop"; job: number }
   | { type: "warning"; text: string }
   | { type: "refused"; status: number; problem: Partial<Schemas["Problem"]> }

@@ -6,7 +6,7 @@ import https from "node:https";
 import type { Connection } from "../client.js";
 import { ApiError, ConnectionError } from "../errors.js";
 import type { paths } from "../generated/api.js";
-import { TRANSIENT_STATUSES } from "../transport.js";
+import { problemOf, TRANSIENT_STATUSES } from "../transport.js";
 
 export interface Call {
   /** The value of the path's parameter. */
@@ -81,14 +81,5 @@ export class Nodes {
       });
       request.end(call.json);
     });
-  }
-}
-
-/** A proxy's error page is not JSON. */
-function problemOf(text: string): ApiError["problem"] {
-  try {
-    return { ...JSON.parse(text) };
-  } catch {
-    return { detail: text || undefined };
   }
 }

@@ -13,7 +13,7 @@ export function truncate(text: string, bytesMax: number): string {
 }
 
 export class JobOutput {
-  readonly #decoders = { stdout: new StringDecoder(), stderr: new StringDecoder() };
+  readonly #decoders: Partial<Record<Line["stream"], StringDecoder>> = {};
   readonly #partial = { stdout: "", stderr: "" };
   readonly #tail: Line[] = [];
   #bytes = 0;
@@ -25,7 +25,7 @@ export class JobOutput {
 
   write(stream: Line["stream"], chunk: string | Uint8Array): void {
     if (this.#isClosed) return;
-    const text = typeof chunk === "string" ? chunk : this.#decoders[stream].write(chunk);
+    const text = typeof chunk === "string" ? chunk : (this.#decoders[stream] ??= new StringDecoder()).write(chunk);
     const lines = (this.#partial[stream] + text).split(/\r?\n/);
     const partial = lines.pop() ?? "";
     for (const line of lines) this.#add(stream, this.#wrap(stream, line));

@@ -4,16 +4,18 @@
 //
 // Invariant: the running jobs and the leases that open requests may return never exceed `concurrency`.
 import { randomUUID } from "node:crypto";
-import { parentPort, workerData } from "node:worker_threads";
+import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import type { Schemas } from "../client.js";
 import { Attempt } from "./attempt.js";
-import { Exchange, failoverMs, LEASES_PER_REQUEST_MAX, type Slots } from "./exchange.js";
-import { assignmentOf, type Assignment, type FromLeaseThread, type Settings, type ToLeaseThread } from "./messages.js";
+import { Exchange, LEASES_PER_REQUEST_MAX, type Slots } from "./exchange.js";
+import type { FromLeaseThread, Report, Settings, ToLeaseThread } from "./messages.js";
 import { Nodes } from "./nodes.js";
 import { isPermanent, pause, retryDelay } from "./retry.js";
 
+const MESSAGES_PER_EVENT_MAX = 100;
+
 const settings = workerData as Settings;
-const { connection, queue, name, concurrency, leaseMs, pollMs } = settings;
+const { connection, queue, concurrency, leaseMs } = settings;
 const post = (message: FromLeaseThread) => parentPort?.postMessage(message);
 const warn = (text: string) => post({ type: "warning", text });
 const nodes = new Nodes(connection);
@@ -21,7 +23,7 @@ const nodes = new Nodes(connection);
 const attempts = new Map<number, Attempt>();
 const draining = new AbortController();
 let isInterrupted = false;
-let lastJob = 0;
+let nextJob = 1;
 let reserved = 0;
 /** Whether the last lease request got all that it asked for. If not, leasing is left to the long poll. */
 let hasBacklog = false;
@@ -30,21 +32,36 @@ let onSlotFreed = () => {};
 const slots: Slots = { held: () => attempts.size, reserve: (ending) => reserve(ending, hasBacklog) };
 const environment = { exchange: new Exchange(settings, nodes, slots, warn), leaseMs, post };
 
-parentPort?.on("message", (message: ToLeaseThread) => {
+parentPort?.on("message", (first: ToLeaseThread) => {
+  receive(first);
+  // Dispatching an event for each costs more than handling it. The limit lets timers run while a job floods the port.
+  for (let count = 0; count < MESSAGES_PER_EVENT_MAX; count++) {
+    const next = parentPort && receiveMessageOnPort(parentPort);
+    if (!next) return;
+    receive(next.message as ToLeaseThread);
+  }
+});
+
+function receive(message: ToLeaseThread): void {
+  if (typeof message === "number") return finish(message, { outcome: "succeeded" });
   switch (message.type) {
     case "line":
       return attempts.get(message.job)?.uploads.addLine(message.line);
     case "progress":
       return attempts.get(message.job)?.uploads.setProgress(message.progress);
     case "finish":
-      return void attempts.get(message.job)?.finish(message.report).then(() => release(message.job));
+      return finish(message.job, message.report);
     case "drain":
       return draining.abort();
     case "interrupt":
       isInterrupted = true;
       return attempts.forEach((attempt) => attempt.stop("shutdown"));
   }
-});
+}
+
+function finish(job: number, report: Report): void {
+  void attempts.get(job)?.finish(report).then(() => release(job));
+}
 
 function release(job: number): void {
   attempts.delete(job);
@@ -57,7 +74,7 @@ function reserve(ending: number, isLeasing: boolean): ReturnType<Slots["reserve"
   // The ending attempts hold their own slots until the response.
   const added = Math.max(0, max - ending);
   reserved += added;
-  const fill = (leased: Schemas["Leased"][]) => {
+  const fill = (leased: Schemas["LeasedJob"][]) => {
     reserved -= added;
     if (max > 0) hasBacklog = leased.length === max;
     if (leased.length > 0) start(leased);
@@ -66,36 +83,32 @@ function reserve(ending: number, isLeasing: boolean): ReturnType<Slots["reserve"
   return { max, fill };
 }
 
-function start(leased: Schemas["Leased"][]): void {
+function start(leased: Schemas["LeasedJob"][]): void {
   const stopFlags = new Int32Array(new SharedArrayBuffer(leased.length * Int32Array.BYTES_PER_ELEMENT));
-  const assignments: Assignment[] = [];
-  for (const [flag, execution] of leased.entries()) {
-    const job = ++lastJob;
-    const attempt = new Attempt(job, execution, stopFlags.subarray(flag, flag + 1), environment);
-    const assignment = assignmentOf(job, flag, execution);
+  const firstJob = nextJob;
+  nextJob += leased.length;
+  // The jobs start while their attempts are set up. No message of theirs is handled before that.
+  if (!draining.signal.aborted) post({ type: "start", firstJob, jobs: JSON.stringify(leased), stopFlags });
+  for (const [index, execution] of leased.entries()) {
+    const [job, stopFlag] = [firstJob + index, stopFlags.subarray(index, index + 1)];
+    const attempt = new Attempt(job, execution, stopFlag, environment);
     attempts.set(job, attempt);
-    if (!draining.signal.aborted) {
-      assignments.push(assignment);
-      continue;
-    }
+    if (!draining.signal.aborted) continue;
     void attempt.handBack().then((isReturned) => {
       if (isReturned) return release(job);
       // An older node cannot take the job back, and running it is better than letting its lease expire.
       if (isInterrupted) attempt.stop("shutdown");
-      post({ type: "start", assignments: [assignment], stopFlags });
+      post({ type: "start", firstJob: job, jobs: JSON.stringify([execution]), stopFlags: stopFlag });
     });
   }
-  if (assignments.length > 0) post({ type: "start", assignments, stopFlags });
 }
 
 /** A shutdown does not abort the request, because its response may already carry leases. */
-async function poll(max: number): Promise<Schemas["Leased"][]> {
-  const json = JSON.stringify({ worker: name, max, lease: `${leaseMs}ms`, wait: `${pollMs}ms` });
-  const headers = { "idempotency-key": randomUUID() };
-  const call = { target: queue, json, timeoutMs: pollMs + failoverMs(settings), headers };
+async function poll(max: number): Promise<Schemas["LeasedJob"][]> {
+  const key = randomUUID();
   for (let failures = 0; !draining.signal.aborted; failures++) {
     try {
-      return (await nodes.post("/api/workers/{queue}/lease", call)).items;
+      return await environment.exchange.poll(max, key);
     } catch (error) {
       if (isPermanent(error)) {
         post({ type: "refused", status: error.status, problem: error.problem });

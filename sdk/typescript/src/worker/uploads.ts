@@ -24,7 +24,7 @@ export class Uploads {
 
   constructor(
     private readonly exchange: Exchange,
-    private readonly execution: Schemas["Leased"],
+    private readonly execution: Schemas["LeasedJob"],
     private readonly warn: (text: string) => void,
   ) {
     this.#periodic = Promise.all([

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { hostname } from "node:os";
 import { Worker } from "node:worker_threads";
-import type { Connection } from "../client.js";
+import type { Connection, Schemas } from "../client.js";
 import { ApiError } from "../errors.js";
 import { rejectUnknown, requireInteger } from "../options.js";
 import { captureStandardStreams } from "./capture.js";
@@ -84,13 +84,14 @@ export async function work(
   thread.on("message", (message: FromLeaseThread) => {
     switch (message.type) {
       case "start":
-        for (const assignment of message.assignments) {
-          const job = new Job(assignment, message.stopFlags, post, onWarning);
-          jobs.set(assignment.job, job);
+        for (const [index, leased] of (JSON.parse(message.jobs) as Schemas["LeasedJob"][]).entries()) {
+          const number = message.firstJob + index;
+          const job = new Job(number, leased, () => Atomics.load(message.stopFlags, index), post, onWarning);
+          jobs.set(number, job);
           // Each job gets its own turn of the event loop, so that it can report before the next one blocks.
           setImmediate(async () => {
-            await job.run(tasks.get(assignment.taskName)?.handler, captureOutput);
-            jobs.delete(assignment.job);
+            await job.run(tasks.get(job.taskName)?.handler, captureOutput);
+            jobs.delete(number);
           });
         }
         return;

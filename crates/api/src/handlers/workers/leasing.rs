@@ -10,13 +10,12 @@ use escapement_formats::json::{Node, ValidationError};
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::workers::{
-    ExchangeResponse, LeaseExtension, Leased, ReportError, ReportResult, StoredOutput,
+    ExchangeResponse, LeaseExtension, Leased, LeasedJob, ReportError, ReportResult, StoredOutput,
 };
 use escapement_security::TokenError;
-use escapement_service::Caller;
 use escapement_service::workers::exchange::{Exchange, ExchangeRequest, ReportOutcome};
 use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
-use escapement_service::workers::leasing::LeasedExecution;
+use escapement_service::workers::leasing::{Job, LeasedExecution};
 use escapement_service::workers::output::OutputReport;
 
 use crate::handlers::executions::{execution_response, live_details, wait_left};
@@ -47,7 +46,12 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
         .worker_service()
         .lease_while(&caller, &request, || call.check_credential().is_ok())
         .await?;
-    Ok(HttpResponse::Ok().json(List::whole(leased_items(&call, &caller, &leased, request.wait)?)))
+    check_after_lease(&call, !leased.is_empty(), request.wait)?;
+    let to_response = |leased: &LeasedExecution| {
+        let (task_name, open) = live_details(&call, &caller, &leased.row);
+        Leased::of(leased, caller.tenant(), task_name, open)
+    };
+    Ok(HttpResponse::Ok().json(List::whole(leased.iter().map(to_response).collect())))
 }
 
 /// Reports on many attempts and leases the next executions, in one request.
@@ -78,27 +82,25 @@ pub(crate) async fn exchange(call: Call, body: Content) -> HandlerResult {
             .map(|problem| ReportError::new(problem.status.as_u16(), problem.code(), problem.detail()));
         ReportResult::of(&outcome, error)
     };
-    let items = leased_items(&call, &caller, &leased, request.lease.wait)?;
+    check_after_lease(&call, !leased.is_empty(), request.lease.wait)?;
+    let to_item = |job: Job| {
+        let execution = job.row.as_ref().map(|row| {
+            let (task_name, open) = live_details(&call, &caller, row);
+            Execution::of(row, caller.tenant(), task_name, open)
+        });
+        LeasedJob::of(job, execution)
+    };
+    let items = leased.into_iter().map(to_item).collect();
     Ok(HttpResponse::Ok().json(ExchangeResponse::new(outcomes.into_iter().map(to_result).collect(), items)))
 }
 
-fn leased_items(
-    call: &Call,
-    caller: &Caller,
-    leased: &[LeasedExecution],
-    wait: Span,
-) -> Result<Vec<Leased>, Problem> {
+fn check_after_lease(call: &Call, has_leased: bool, wait: Span) -> Result<(), TokenError> {
     match call.check_credential() {
         // The token was accepted for this request, and the worker can report with its next one.
-        Err(TokenError::Expired) if !leased.is_empty() || wait == Span::ZERO => {}
+        Err(TokenError::Expired) if has_leased || wait == Span::ZERO => Ok(()),
         // If a revocation overtook the proposal, the payloads are withheld and the leases expire.
-        checked => checked?,
+        checked => checked,
     }
-    let to_response = |leased: &LeasedExecution| {
-        let (task_name, open) = live_details(call, caller, &leased.row);
-        Leased::of(leased, caller.tenant(), task_name, open)
-    };
-    Ok(leased.iter().map(to_response).collect())
 }
 
 /// Sends a heartbeat: extends the attempt's lease and returns whether the attempt should stop.

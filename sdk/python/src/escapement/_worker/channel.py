@@ -40,8 +40,12 @@ class Channel:
         """Returns a receipt for each report, and the leased executions. Raises an error that is worth a retry."""
         if time.monotonic() >= self.fallback_until:
             try:
-                response = self.client.exchange_work(self.queue, request, idempotency_key=key)
-                return list(map(self.receipt, request["reports"], response["reports"])), response["items"]
+                # `Context.execution` has all fields of a lease.
+                body = request | {"with_execution": True}
+                response = self.client.exchange_work(self.queue, body, idempotency_key=key)
+                jobs: list[Any] = response["items"]
+                leased = [job.pop("execution") | job for job in jobs]
+                return list(map(self.receipt, request["reports"], response["reports"])), leased
             except ApiError as error:
                 if error.retryable:
                     raise

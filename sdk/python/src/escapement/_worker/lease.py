@@ -175,13 +175,14 @@ class Lease:
     def on_completion_error(self, error: EscapementError, *, is_repeated: bool) -> None:
         is_invalid = isinstance(error, ApiError) and error.status in (400, 413, 422)
         outcome = self.completion["outcome"]
+        fields = {name for name, value in self.completion.items() if value is not None}
         if is_invalid and not self.has_started:
             # An older node cannot take the job back, and an expired lease would lose one that runs at most once.
             self.start()
         elif is_invalid and outcome in ("interrupted", "not_started"):
             self.warn("this node cannot take jobs back, so the lease has to expire")
             self.is_released = True
-        elif is_invalid and self.completion.keys() - {"outcome", "error", "failure"}:
+        elif is_invalid and fields - {"outcome", "error", "failure"}:
             self.warn(f"cannot report the outcome: {error}")
             message = truncate(f"the job's outcome was rejected: {error}", ERROR_BYTES_MAX)
             # A job whose result is too large has done its work, and must not run again.

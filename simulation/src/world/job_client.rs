@@ -1,0 +1,78 @@
+//! A client that starts jobs in bulk, and deletes their task while most of them are in its backlog.
+
+use std::rc::Rc;
+
+use escapement_domain::identifier::TaskId;
+use escapement_domain::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_domain::task::action::Action;
+use escapement_domain::task::definition::{Definition, Overlap, Retry};
+use escapement_domain::task::trigger::Trigger;
+use escapement_formats::json;
+use escapement_service::{Caller, Service, ServiceError};
+
+use super::World;
+use super::clients::TENANTS;
+use crate::definitions::{Behaviour, QUEUE};
+use crate::evidence::{ClientRequest, ClientResponse, OperationOutcome};
+
+const TENANT: &str = TENANTS[1];
+/// The small bulk starts of one task. A large one follows them.
+const STARTS: usize = 12;
+/// More jobs than a task lists.
+const LARGE_START: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2 + 20;
+/// The longest pause between two requests, in ms.
+const PAUSE_MS: u64 = 1_200;
+
+/// Fills and deletes one task.
+pub(super) async fn operate(world: Rc<World>) {
+    let behaviour = Behaviour { takes_ms: 50, fails_per_mille: 100 };
+    let action =
+        Action::Queue { queue: QUEUE.into(), payload: behaviour.text().map(|text| format!("\"{text}\"")) };
+    let definition = Definition {
+        overlap: Overlap::Allow,
+        retry: Retry::NONE,
+        ..Definition::new("job", Trigger::Manual, action)
+    };
+    let OperationOutcome::Done(ClientResponse::Tasks(tasks)) =
+        insist(&world, ClientRequest::Create(vec![definition])).await
+    else {
+        return;
+    };
+    for _ in 0..STARTS {
+        let count = world.context.draw(|rng| 1 + rng.index(3));
+        insist(&world, ClientRequest::RunMany(tasks[0], count)).await;
+    }
+    insist(&world, ClientRequest::RunMany(tasks[0], LARGE_START)).await;
+    // The workers would not finish the jobs before the run ends.
+    while matches!(insist(&world, ClientRequest::Delete(tasks[0])).await, OperationOutcome::Refused(_)) {}
+}
+
+/// Repeats a request under one idempotency key while its outcome is unknown. It gives up when the world heals, except on a deletion.
+async fn insist(world: &Rc<World>, request: ClientRequest) -> OperationOutcome {
+    let is_optional = !matches!(request, ClientRequest::Delete(_));
+    if is_optional && world.healed().is_some() {
+        return OperationOutcome::Unknown;
+    }
+    let number = world.issue(TENANT, request, Some(world.context.draw(|rng| rng.below(u64::MAX))));
+    loop {
+        world.execute(number).await;
+        world.pause(world.context.draw(|rng| rng.between(1, PAUSE_MS))).await;
+        if !matches!(world.outcome(number), OperationOutcome::Unknown)
+            || (is_optional && world.healed().is_some())
+        {
+            return world.outcome(number);
+        }
+    }
+}
+
+/// Calls the service, as the HTTP handler does.
+pub(super) async fn serve(
+    service: &Service,
+    caller: &Caller,
+    task: TaskId,
+    count: usize,
+) -> Result<ClientResponse, ServiceError> {
+    let body = format!(r#"{{"runs":[{}]}}"#, vec!["{}"; count].join(","));
+    let body = json::parse(body.as_bytes()).map_err(|_| ServiceError::Invalid { faults: Vec::new() })?;
+    service.task_service().run_task_many(caller, task, body).await.map(ClientResponse::Executions)
+}
