@@ -53,7 +53,7 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
 #[test]
 #[ignore = "long"]
 fn an_occurrence_that_fires_again_is_found() {
-    check_found(Plant::Program(Bug::RepeatedOccurrence), Profile::Storm, 2, &["lost", "duplicate"]);
+    check_found(Plant::Program(Bug::RepeatedOccurrence), Profile::Storm, 32, &["lost", "duplicate"]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_dependence_on_hash_map_order_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_command_that_is_forgotten_is_found() {
-    check_found(Plant::Program(Bug::ForgottenCommand), Profile::Storm, 7, &["acknowledged", "duplicate"]);
+    check_found(Plant::Program(Bug::ForgottenCommand), Profile::Storm, 11, &["acknowledged", "duplicate"]);
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn an_unchecked_checksum_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_sync_whose_failure_is_ignored_is_found() {
-    check_found(Plant::IgnoredSync, Profile::Disk, 8, &["stopped", "durability"]);
+    check_found(Plant::IgnoredSync, Profile::Disk, 10, &["stopped", "durability"]);
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_skipped_chunk_of_output_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_lent_occurrence_that_the_cluster_fires_is_found() {
-    check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 1, &["lent-once"]);
+    check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 2, &["lent-once"]);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn a_clone_that_is_served_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_accepted_attempt_that_is_sent_again_is_found() {
-    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 9, &["accepted"]);
+    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 16, &["accepted"]);
 }
 
 #[test]
@@ -374,7 +374,7 @@ fn a_host_that_holds_up_the_others_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_timeout_that_is_left_to_the_host_is_found() {
-    check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 1, &["convergence"]);
+    check_found(Plant::Program(Bug::UnenforcedTimeout), Profile::Agents, 13, &["convergence"]);
 }
 
 #[test]
