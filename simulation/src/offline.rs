@@ -2,23 +2,36 @@
 
 use escapement_domain::agent::{Hosts, IfOffline};
 use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap};
+use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
 
-use crate::hosts::{named, task};
+use crate::hosts::{host_name, named, task};
 use crate::rng::SimRng;
 
 /// The number of hosts.
 pub(crate) const HOSTS: u64 = 3;
 /// The number of tasks. The first and the last share a host.
 pub(crate) const TASKS: usize = 4;
-/// The slots of each host. Catching up fills them.
-pub(crate) const SLOTS: u32 = 3;
+/// The host that gets a burst of jobs, and their number.
+const BUSY_HOST: u64 = 1;
+pub(crate) const BURST_JOBS: usize = 400;
 /// The largest offset of a host's wall clock from the true time, in ms.
 pub(crate) const CLOCK_OFFSET_MAX_MS: i64 = 200;
 
 /// How far a host's wall clock is ahead, in ms.
 pub(crate) fn clock_offset_ms(host: u64) -> i64 {
     [0, CLOCK_OFFSET_MAX_MS, -CLOCK_OFFSET_MAX_MS][(host % 3) as usize]
+}
+
+/// The slots of a host. Catching up fills a few. The busy host has more results than one request reports.
+pub(crate) fn slots(host: &str) -> u32 {
+    if *host == *host_name(BUSY_HOST) { 96 } else { 3 }
+}
+
+/// The task of the burst of jobs.
+pub(crate) fn burst() -> Definition {
+    let hosts = Hosts { selector: named([BUSY_HOST]), ..Hosts::default() };
+    Definition { trigger: Trigger::Manual, overlap: Overlap::Allow, ..task(0, 5, 0, hosts) }
 }
 
 /// Generates a definition of the task with this index. Its host and overlap policy are the same in every one.

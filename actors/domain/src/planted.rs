@@ -109,8 +109,16 @@ pub enum Bug {
     UnenforcedTimeout,
     /// A host starts lent occurrences from a copy of its ledger.
     TrustedLedgerCopy,
+    /// A busy host reports no lent start while it has results of other attempts to report.
+    StarvedLoanReport,
     /// The jobs in a task's backlog outlive its deletion.
     ForgottenBacklog,
+    /// A `finally` step is skipped after an approval that was not granted.
+    SkippedFinally,
+    /// The cancellation of a step does not reach the execution that it called.
+    UncancelledCall,
+    /// A called execution waits for a pool that its caller holds.
+    UnsharedPool,
 }
 
 #[cfg(feature = "planted")]

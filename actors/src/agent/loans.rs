@@ -16,7 +16,7 @@ use escapement_domain::agent::protocol::{
 };
 use escapement_domain::agent::{AgentReport, FORMAT};
 use escapement_domain::codec;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
@@ -133,7 +133,7 @@ impl Loans {
             outcomes_max -= report.outcomes.len();
             report
         };
-        self.entries.lock().values().map(report).collect()
+        self.entries.lock().values().filter(|entry| entry.has_loan()).map(report).collect()
     }
 
     /// Whether there is an outcome or a repetition to report, or a loan to return.
@@ -154,6 +154,11 @@ impl Loans {
     /// Whether an attempt is known to be of a task.
     pub(super) fn is_of_task(&self, task: TaskId, id: AttemptId) -> bool {
         self.entries.lock().get(&task).is_some_and(|entry| entry.attempts.contains(&id))
+    }
+
+    /// Whether an execution may have started here under a loan, before it was due.
+    pub(super) fn started_early(&self, execution: ExecutionId) -> bool {
+        self.entries.lock().values().any(|entry| entry.started_early(execution))
     }
 
     /// Applies a response's loans, and notes its attempts of lent tasks before they start.
@@ -200,10 +205,21 @@ impl Loans {
             if starts > 0 {
                 tracing::warn!(%task, starts, "the cluster has written off a loan; its last runs are not recorded");
             }
-            if let Err(error) = self.ledger.remove(task) {
+            let mut ended = entry.clone();
+            if has_cluster_time {
+                ended.rewind(self.now());
+            }
+            let ended = ended.ended(self.now());
+            let written = match &ended {
+                Some(ended) if *ended == entry => Ok(()),
+                Some(ended) => self.store(task, ended),
+                None => self.ledger.remove(task),
+            };
+            if let Err(error) = written {
                 entries.insert(task, Borrowed::empty(task, self.now()));
                 stored = Err(error);
             }
+            entries.extend(ended.map(|ended| (task, ended)));
         }
         *self.repeated.lock() = repeated;
         stored.and_then(|()| if is_copy { self.ledger.adopt() } else { Ok(()) })

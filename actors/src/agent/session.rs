@@ -12,6 +12,7 @@ use escapement_domain::agent::protocol::{
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
 use escapement_domain::planted::{self, Bug};
@@ -148,7 +149,8 @@ impl Session {
         for mut local in self.supervisors.attempts() {
             let id = local.id;
             local.end.take_if(|_| unreported.contains(&id));
-            let is_lent = self.known.get(&id).is_none_or(|known| known.is_lent);
+            let is_lent =
+                self.known.get(&id).is_none_or(|known| known.is_lent) || planted::has(Bug::StarvedLoanReport);
             outcomes_max = outcomes_max.saturating_sub(usize::from(local.end.is_some() && is_lent));
             let from = self.known.get(&id).map(|known| known.stored).unwrap_or_default();
             is_urgent |= local.end.is_some() || self.has_upload(&local);
@@ -317,6 +319,10 @@ impl Session {
             self.declined.insert(id, not_started(id));
             return true;
         }
+        if self.loans.started_early(id.0) {
+            self.declined.insert(id, started_early(id, self.loans.wall_time()));
+            return true;
+        }
         let Some(Offer { order, is_accepting }) = offer else { return true };
         // The cluster granted it without knowing of a lent attempt, or an earlier attempt is still being killed.
         if exclusive_task.is_some_and(|task| self.runs_task(task))
@@ -346,15 +352,26 @@ impl Session {
     }
 }
 
+/// The cluster records no times for this outcome.
 fn not_started(id: AttemptId) -> AgentEnd {
-    // The cluster supplies the tenant, and records no times for this outcome.
+    ended_at(id, Timestamp(0), AttemptOutcome::NotStarted)
+}
+
+fn started_early(id: AttemptId, now: Timestamp) -> AgentEnd {
+    let error = "not started again: the host has already run this occurrence, while its clock was ahead";
+    let failure = Failure { class: FailureClass::Permanent(Since), ..Failure::new(error) };
+    ended_at(id, now, AttemptOutcome::Failed(failure))
+}
+
+fn ended_at(id: AttemptId, at: Timestamp, outcome: AttemptOutcome) -> AgentEnd {
+    // The cluster supplies the tenant.
     let result = AttemptResult {
         execution: id.0,
         tenant: TenantId::CLUSTER,
         token: id.1,
-        started_at: Timestamp(0),
-        finished_at: Timestamp(0),
-        outcome: AttemptOutcome::NotStarted,
+        started_at: at,
+        finished_at: at,
+        outcome,
         usage: None,
         artifacts: Vec::new(),
     };

@@ -34,26 +34,33 @@ pub(super) async fn operate(world: Rc<World>) {
         ..Definition::new("job", Trigger::Manual, action)
     };
     let OperationOutcome::Done(ClientResponse::Tasks(tasks)) =
-        insist(&world, ClientRequest::Create(vec![definition])).await
+        insist(&world, TENANT, ClientRequest::Create(vec![definition])).await
     else {
         return;
     };
     for _ in 0..STARTS {
         let count = world.context.draw(|rng| 1 + rng.index(3));
-        insist(&world, ClientRequest::RunMany(tasks[0], count)).await;
+        insist(&world, TENANT, ClientRequest::RunMany(tasks[0], count)).await;
     }
-    insist(&world, ClientRequest::RunMany(tasks[0], LARGE_START)).await;
+    insist(&world, TENANT, ClientRequest::RunMany(tasks[0], LARGE_START)).await;
     // The workers would not finish the jobs before the run ends.
-    while matches!(insist(&world, ClientRequest::Delete(tasks[0])).await, OperationOutcome::Refused(_)) {}
+    while matches!(
+        insist(&world, TENANT, ClientRequest::Delete(tasks[0])).await,
+        OperationOutcome::Refused(_)
+    ) {}
 }
 
 /// Repeats a request under one idempotency key while its outcome is unknown. It gives up when the world heals, except on a deletion.
-async fn insist(world: &Rc<World>, request: ClientRequest) -> OperationOutcome {
+pub(super) async fn insist(
+    world: &Rc<World>,
+    tenant: &'static str,
+    request: ClientRequest,
+) -> OperationOutcome {
     let is_optional = !matches!(request, ClientRequest::Delete(_));
     if is_optional && world.healed().is_some() {
         return OperationOutcome::Unknown;
     }
-    let number = world.issue(TENANT, request, Some(world.context.draw(|rng| rng.below(u64::MAX))));
+    let number = world.issue(tenant, request, Some(world.context.draw(|rng| rng.below(u64::MAX))));
     loop {
         world.execute(number).await;
         world.pause(world.context.draw(|rng| rng.between(1, PAUSE_MS))).await;

@@ -20,11 +20,14 @@ use crate::schedule::jitter_of;
 use crate::task::definition::Misfire;
 use crate::timestamp::{Span, Timestamp};
 
+/// How long after its time the cluster may still offer an occurrence that started early.
+const EARLY_START_KEPT: Span = Span::hours(31 * 24);
+
 /// A loan as its host has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Borrowed {
     task: TaskId,
-    /// The loan's identifier; 0 if the entry was damaged.
+    /// The loan's identifier; 0 if the entry was damaged or the loan has ended.
     loan: u64,
     until: Timestamp,
     following: Option<Timestamp>,
@@ -118,9 +121,7 @@ impl Borrowed {
         let LoanAssignment { loan, until, first_pending, recalled_at, terms, .. } = assignment;
         let is_changed = self.loan != loan || self.recalled_at != recalled_at || terms.is_some();
         if self.loan != loan {
-            let attempts = std::mem::take(&mut self.attempts);
-            let early = self.early.keys().map(|at| (*at, (LentDecision::Unknown, 0))).collect();
-            *self = Self { loan, attempts, early, ..Self::empty(self.task, self.handled) };
+            self.change_loan(loan);
         }
         if let Some(terms) = terms {
             self.pending.extend(terms.occurrences.into_iter().filter(|it| it.at > self.until));
@@ -137,6 +138,32 @@ impl Borrowed {
         self.pending
             .retain(|it| is_open(it.at) && recalled_at.is_none_or(|recalled_at| it.at <= recalled_at));
         is_changed
+    }
+
+    fn change_loan(&mut self, loan: u64) {
+        let attempts = std::mem::take(&mut self.attempts);
+        let early = self.early.keys().map(|at| (*at, (LentDecision::Unknown, 0))).collect();
+        *self = Self { loan, attempts, early, ..Self::empty(self.task, self.handled) };
+    }
+
+    /// The entry that remains when the cluster has ended the loan: one that remembers the early starts, if there are any.
+    #[must_use]
+    pub fn ended(mut self, now: Timestamp) -> Option<Self> {
+        self.change_loan(0);
+        self.early.retain(|at, _| at.plus(EARLY_START_KEPT) > now);
+        (!self.early.is_empty()).then_some(self)
+    }
+
+    /// Whether it has a loan to report.
+    #[must_use]
+    pub fn has_loan(&self) -> bool {
+        self.loan != 0
+    }
+
+    /// Whether an execution may have started here before it was due.
+    #[must_use]
+    pub fn started_early(&self, execution: ExecutionId) -> bool {
+        self.early.keys().any(|at| self.attempt(*at, 0).0 == execution)
     }
 
     /// Reopens the occurrences that the host has decided, but that are not due by the cluster's clock. Returns whether
@@ -338,6 +365,18 @@ mod tests {
         assert_eq!(borrowed.decide(hour(2), false), Some(LentDecision::Started));
         assert!(borrowed.record(LentDecision::Started, hour(2)).is_none());
         assert_eq!(borrowed.unreported_starts().count(), 2);
+    }
+
+    #[test]
+    fn an_early_start_is_remembered_after_its_loan_has_ended() {
+        let mut early = borrowed();
+        decide_due(&mut early, hour(2), false);
+        early.rewind(hour(0));
+        let ended = early.ended(hour(0)).unwrap();
+        let started = [1, 2, 3].map(|number| ended.started_early(ended.attempt(hour(number), 0).0));
+        assert_eq!((started, ended.has_loan()), ([false, true, false], false));
+        assert_eq!(ended.ended(hour(2).plus(EARLY_START_KEPT)), None);
+        assert_eq!(borrowed().ended(hour(0)), None);
     }
 
     #[test]

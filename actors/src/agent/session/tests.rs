@@ -7,6 +7,7 @@ use escapement_domain::agent::loan::{LentDecision, LentOccurrence};
 use escapement_domain::agent::protocol::{Chunk, LoanAssignment, LoanTerms, SyncResponse};
 use escapement_domain::codec;
 use escapement_domain::command::{Programs, WorkerCapabilities};
+use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::ExecutionId;
 use futures::future::{BoxFuture, pending};
 
@@ -14,8 +15,31 @@ use super::*;
 use crate::agent::{AgentDependencies, Cluster, Ledger, SyncError};
 use crate::ports::{Clock, Entropy};
 
-/// A host with many ended attempts, and the outcome of one lent occurrence.
+/// A host with many ended attempts, the outcome of one lent occurrence, and the early start of another.
 struct BusyHost;
+
+/// The entry of a loan whose only occurrence has this decision.
+fn decided(task: TaskId, at: Timestamp, decision: LentDecision) -> Borrowed {
+    let terms = LoanTerms {
+        occurrences: vec![LentOccurrence { at, token: 1 }],
+        following: None,
+        misfire: Default::default(),
+        jitter: Span::ZERO,
+        is_exclusive: false,
+        order: None,
+    };
+    let mut entry = Borrowed::empty(task, Timestamp(0));
+    entry.follow(LoanAssignment {
+        task,
+        loan: 1,
+        until: at,
+        first_pending: Some(at),
+        recalled_at: None,
+        terms: Some(terms),
+    });
+    entry.record(decision, at);
+    entry
+}
 
 impl Supervisors for BusyHost {
     fn now(&self) -> Duration {
@@ -46,27 +70,10 @@ impl Supervisors for BusyHost {
 
 impl Ledger for BusyHost {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
-        let (task, at) = (TaskId(1), Timestamp(1));
-        let occurrences = vec![LentOccurrence { at, token: 1 }];
-        let terms = LoanTerms {
-            occurrences,
-            following: None,
-            misfire: Default::default(),
-            jitter: Span::ZERO,
-            is_exclusive: false,
-            order: None,
-        };
-        let mut entry = Borrowed::empty(task, Timestamp(0));
-        entry.follow(LoanAssignment {
-            task,
-            loan: 1,
-            until: at,
-            first_pending: Some(at),
-            recalled_at: None,
-            terms: Some(terms),
-        });
-        entry.record(LentDecision::Missed, at);
-        vec![(task, Ok(codec::encode(&entry)))]
+        let missed = decided(TaskId(1), Timestamp(1), LentDecision::Missed);
+        let mut early = decided(TaskId(2), Timestamp(3_600_000), LentDecision::Started);
+        early.rewind(Timestamp(1));
+        vec![(TaskId(1), Ok(codec::encode(&missed))), (TaskId(2), Ok(codec::encode(&early)))]
     }
     fn store(&self, _: TaskId, _: &[u8]) -> io::Result<()> {
         Ok(())
@@ -97,8 +104,7 @@ impl Entropy for BusyHost {
     }
 }
 
-#[test]
-fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
+fn session() -> (Session, AgentReport) {
     let offers =
         WorkerCapabilities { http: true, builtin: false, programs: Programs::Any, images: Vec::new() };
     let (host, report) = (Arc::new(BusyHost), AgentReport { slots: 100, offers, facts: BTreeMap::new() });
@@ -110,11 +116,37 @@ fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
         entropy: host.clone(),
         report: tokio::sync::watch::channel(report.clone()).1,
     });
-    let mut session = Session::new(host.clone(), Arc::new(loans), 1);
+    (Session::new(host, Arc::new(loans), 1), report)
+}
+
+#[test]
+fn the_host_declines_an_occurrence_that_it_started_early_under_an_ended_loan() {
+    let ((mut session, report), task, at) = (session(), TaskId(2), Timestamp(3_600_000));
+    session.loans.apply(Vec::new(), &[], false).unwrap();
+    let id = (ExecutionId::of(task, Occurrence::Scheduled(at), at), 9);
+    let assignment = Assignment {
+        id,
+        lost_after: WAIT_MAX,
+        is_bound: true,
+        is_cancelled: false,
+        is_lent: false,
+        exclusive_task: None,
+        stored: Position::default(),
+        order: Some(EncodedOrder(Vec::new())),
+    };
+    session.follow(assignment, None, Duration::ZERO, &BTreeSet::new());
+    let request = session.request(report).sync;
+    assert_eq!((request.attempts[0].id, request.loans), (id, Vec::new()));
+    assert_eq!(request.attempts[0].end.as_ref().unwrap().0, started_early(id, Timestamp(1)));
+}
+
+#[test]
+fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
+    let (mut session, report) = session();
     for (is_lent, outcomes) in [(false, 1), (true, 0)] {
         let known =
             Known { stored: Position::default(), lost_after: WAIT_MAX, exclusive_task: None, is_lent };
-        session.known = host.attempts().iter().map(|local| (local.id, known)).collect();
+        session.known = BusyHost.attempts().iter().map(|local| (local.id, known)).collect();
         assert_eq!(session.request(report.clone()).sync.loans[0].outcomes.len(), outcomes);
     }
 }

@@ -16,7 +16,7 @@ use super::model::{LentModel, LoanModel};
 use crate::evidence::{Attempt, Evidence};
 use crate::hosts::witnessed_host;
 use crate::invariants::task_history::TaskHistory;
-use crate::offline::{CLOCK_OFFSET_MAX_MS, SLOTS};
+use crate::offline::{CLOCK_OFFSET_MAX_MS, slots};
 use crate::profile::LATENESS_MS;
 
 /// How long a starting agent may wait before it decides anything, in ms: for the cluster, for its predecessor to respond,
@@ -156,12 +156,20 @@ impl DecisionChecker<'_> {
             return None;
         }
         let is_host = |node: NodeId| witnessed_host(node).as_ref() == Some(&self.loan.host);
-        let mut stops = self.evidence.host_outages.iter().filter(|it| !it.is_partition && is_host(it.host));
-        let was_stopped = stops
-            .any(|it| it.from.cast_signed() <= decided.1 && due <= it.until.cast_signed() + FIRST_CONTACT_MS);
+        let outages = self.evidence.host_outages.iter().filter(|it| is_host(it.host));
+        let covers = |from: u64, until: u64| {
+            from.cast_signed() <= decided.1 && due <= until.cast_signed() + FIRST_CONTACT_MS
+        };
+        let was_stopped = outages.clone().filter(|it| !it.is_partition).any(|stop| {
+            // An agent that starts in a partition waits for its predecessor only when the partition has ended.
+            let mut partitions =
+                outages.clone().filter(|it| it.is_partition && (it.from..it.until).contains(&stop.until));
+            covers(stop.from, stop.until) || partitions.any(|it| covers(it.until, it.until))
+        });
         let running =
             self.evidence.attempts.iter().filter(|it| is_host(it.node) && ran_in(it, (due, decided.1)));
-        (!was_stopped && running.count() < SLOTS as usize).then_some("was decided late by a running agent")
+        (!was_stopped && running.count() < slots(&self.loan.host) as usize)
+            .then_some("was decided late by a running agent")
     }
 }
 

@@ -3,12 +3,13 @@
 //! *lent-once*: a lent occurrence starts at most once, on its host and by the cluster together. *lent-outcome*: it gets
 //! exactly one outcome, which agrees with the witness, or is returned without having started. *lent-returned*: nothing
 //! starts under a loan that has ended, and no instant is dropped at its end. *lent-alone*: a task that skips overlaps
-//! has one attempt at a time on its host. *lent-decision* is in [`decisions`].
+//! has one attempt at a time on its host. *lent-reported*: a busy host does not keep a lent start to itself.
+//! *lent-decision* is in [`decisions`].
 
 mod decisions;
 mod model;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{LoanEvent, LoanFact};
@@ -22,6 +23,9 @@ use super::task_history::{Settlement, TaskHistories, TaskHistory};
 use crate::evidence::{Attempt, Evidence, Violation};
 use crate::hosts::witnessed_host;
 use crate::offline::CLOCK_OFFSET_MAX_MS;
+
+/// How many attempts that started after a lent one on its host may have their result before its start is recorded.
+const OVERTAKING_RESULTS_MAX: usize = 64;
 
 /// The violations so far.
 #[derive(Default)]
@@ -49,7 +53,33 @@ pub(super) fn violations(evidence: &Evidence, histories: &TaskHistories) -> Vec<
         check_nothing_dropped(*id, task, history, &mut found);
         check_alone(task, history, &attempts, &mut found);
     }
+    check_reported(evidence, &mut found);
     found.0
+}
+
+/// Counts in results and not in time, so that it holds during every fault.
+fn check_reported(evidence: &Evidence, found: &mut Findings) {
+    let attempts: BTreeMap<_, _> =
+        evidence.attempts.iter().map(|it| ((it.execution, it.token), it)).collect();
+    let mut reported: Vec<&Attempt> = Vec::new();
+    for record in &evidence.records {
+        match (&record.event, record.event.lent()) {
+            (Event::TaskCompleted { execution, ended, .. }, _) => {
+                reported.extend(attempts.get(&(*execution, ended.token)));
+            }
+            (Event::TaskStarted { execution, .. }, Some(lent)) => {
+                let Some(own) = attempts.get(&(*execution, lent.token)) else { continue };
+                let later =
+                    reported.iter().filter(|it| it.node == own.node && it.started > own.started).count();
+                found.require(later <= OVERTAKING_RESULTS_MAX, "lent-reported", || {
+                    format!(
+                        "the start of {execution} is recorded after the results of {later} later attempts"
+                    )
+                });
+            }
+            _ => {}
+        }
+    }
 }
 
 /// The coverage minimums that the run missed.

@@ -10,6 +10,7 @@ use crate::hosts::{draw, fixed};
 use crate::offline;
 use crate::rng::SimRng;
 use crate::world::World;
+use crate::world::job_client::insist;
 
 /// The number of tasks, including the fixed ones.
 const TASKS: usize = 10;
@@ -47,6 +48,15 @@ pub(super) async fn operate_offline(world: Rc<World>) {
         }
         let longest = if tasks.len() < offline::TASKS { PAUSE_MS / 2 } else { 2 * world.settings.pause_ms };
         world.pause(world.context.draw(|rng| rng.between(1, longest))).await;
+    }
+}
+
+/// Keeps one host of `offline` busy with jobs from the cluster, once.
+pub(super) async fn start_burst(world: Rc<World>) {
+    world.pause(world.context.draw(|rng| rng.between(1, world.settings.active_ms / 2))).await;
+    let created = insist(&world, TENANT, ClientRequest::Create(vec![offline::burst()])).await;
+    if let OperationOutcome::Done(ClientResponse::Tasks(tasks)) = created {
+        insist(&world, TENANT, ClientRequest::RunMany(tasks[0], offline::BURST_JOBS)).await;
     }
 }
 

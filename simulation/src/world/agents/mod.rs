@@ -60,6 +60,7 @@ pub(super) fn start(world: &Rc<World>) {
     }
     if is_offline {
         spawn_local(clients::operate_offline(world.clone()));
+        spawn_local(clients::start_burst(world.clone()));
     } else {
         spawn_local(clients::operate(world.clone()));
     }
@@ -125,7 +126,11 @@ async fn run_host(world: Rc<World>, number: u64) {
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
     let is_offline = world.settings.profile == Profile::Offline;
-    let slots = if is_offline { offline::SLOTS } else { world.context.draw(|rng| rng.pick(&[3, 6, 20])) };
+    let slots = if is_offline {
+        offline::slots(&host_name(number))
+    } else {
+        world.context.draw(|rng| rng.pick(&[3, 6, 20]))
+    };
     let (_, report) = watch::channel(AgentReport { slots, offers, facts: Labels::new() });
     let dependencies = AgentDependencies {
         cluster: Arc::new(port),
