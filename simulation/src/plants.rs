@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 53] = [
+    pub const ALL: [(&str, Self); 57] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -56,6 +56,9 @@ impl Plant {
         ("early-step", Self::Program(Bug::EarlyStep)),
         ("bypassed-approval", Self::Program(Bug::BypassedApproval)),
         ("skipped-clean-up", Self::Program(Bug::SkippedCleanUp)),
+        ("skipped-finally", Self::Program(Bug::SkippedFinally)),
+        ("uncancelled-call", Self::Program(Bug::UncancelledCall)),
+        ("unshared-pool", Self::Program(Bug::UnsharedPool)),
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
         ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
@@ -71,6 +74,7 @@ impl Plant {
         ("unenforced-timeout", Self::Program(Bug::UnenforcedTimeout)),
         ("followed-clock-jump", Self::Program(Bug::FollowedClockJump)),
         ("trusted-ledger-copy", Self::Program(Bug::TrustedLedgerCopy)),
+        ("starved-loan-report", Self::Program(Bug::StarvedLoanReport)),
         ("fired-lent-occurrence", Self::Program(Bug::FiredLentOccurrence)),
         ("unjournaled-lent-start", Self::Program(Bug::UnjournaledLentStart)),
         ("dropped-returned-occurrence", Self::Program(Bug::DroppedReturnedOccurrence)),

@@ -10,13 +10,15 @@ use escapement_domain::task::definition::{Definition, Delivery, Overlap};
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{Approval, Axis, Step, StepWork, When};
+use escapement_domain::workflow::{Approval, Axis, Call, Step, StepWork, When};
 
 use crate::definitions::{BLOCKING_MS_MAX, Behaviour, POOL, maybe_add_upstream, overlap, retry};
 use crate::rng::SimRng;
 
 /// The pool that steps claim. Runs claim another, because a run that waited for its own share would never end.
 pub(crate) const STEP_POOL: &str = "stage";
+/// A pool with one share, which the pipeline and the procedure that it calls both claim.
+pub(crate) const LOCK_POOL: &str = "lock";
 /// The maximum number of steps.
 pub(crate) const STEPS_MAX: usize = 6;
 /// The target of steps, which returns a result.
@@ -35,24 +37,80 @@ pub(crate) fn result_of(action: &Action, execution: ExecutionId) -> Option<Strin
         .then(|| format!(r#"{{"odd":{},"shards":{shards:?}}}"#, count % 2))
 }
 
-fn work(takes_ms: u64, fails_per_mille: u64) -> StepWork {
-    StepWork::Action(Action::Http(HttpAction {
+fn action(takes_ms: u64, fails_per_mille: u64) -> Action {
+    Action::Http(HttpAction {
         method: "POST".into(),
         url: URL.into(),
         headers: BTreeMap::new(),
         body: Behaviour { takes_ms, fails_per_mille }.text(),
         completion: Completion::Response,
-    }))
+    })
+}
+
+fn work(takes_ms: u64, fails_per_mille: u64) -> StepWork {
+    StepWork::Action(action(takes_ms, fails_per_mille))
+}
+
+fn call(task: TaskId) -> StepWork {
+    StepWork::Call(Call::new(task, BTreeMap::new()), Since)
+}
+
+fn step(position: usize, work: StepWork, needs: &[usize], when: When) -> Step {
+    Step {
+        needs: needs.iter().copied().map(step_name).collect(),
+        when,
+        ..Step::new(step_name(position), work)
+    }
+}
+
+/// The tasks that are never changed, in the order in which they are created.
+#[derive(Clone, Copy)]
+pub(crate) enum FixedTask {
+    /// An ordinary task, which the procedure calls. It needs the pool that random runs hold while they wait for the
+    /// procedure's, so calls can deadlock.
+    Job,
+    /// A workflow that the pipeline and random workflows call.
+    Procedure,
+    /// Calls the procedure while it holds the procedure's pool.
+    Pipeline,
+    Release,
+}
+
+impl FixedTask {
+    pub(crate) const ALL: [Self; 4] = [Self::Job, Self::Procedure, Self::Pipeline, Self::Release];
+
+    /// Its definition, given the ids of those before it.
+    pub(crate) fn definition(self, earlier: &[TaskId]) -> Definition {
+        let finally = |position, when| Step { is_finally: true, ..step(position, work(30, 0), &[], when) };
+        let steps = match self {
+            Self::Job => {
+                let resources = BTreeMap::from([(POOL.to_owned(), 1)]);
+                return Definition { resources, ..Definition::new("job", Trigger::Manual, action(200, 200)) };
+            }
+            Self::Procedure => vec![
+                step(0, work(50, 100), &[], When::Succeeded),
+                step(1, call(earlier[Self::Job as usize]), &[0], When::Succeeded),
+                finally(2, When::Failed),
+            ],
+            Self::Pipeline => {
+                let approval = Approval { expires: Some(Span(300)), ..Approval::default() };
+                vec![
+                    step(0, call(earlier[Self::Procedure as usize]), &[], When::Succeeded),
+                    step(1, StepWork::Approval(approval), &[0], When::Succeeded),
+                    finally(2, When::Always),
+                ]
+            }
+            Self::Release => return release(),
+        };
+        let action = Action::Workflow { steps, since: Since };
+        let resources = BTreeMap::from([(LOCK_POOL.to_owned(), 1)]);
+        Definition { resources, ..Definition::new("locked", Trigger::Manual, action) }
+    }
 }
 
 /// A release: a build, a test matrix beside a slow check, an approval, a deployment that is always attempted, and
 /// a clean-up. Short simulations rely on it for the cases that random workflows may miss.
-pub(crate) fn release() -> Definition {
-    let step = |position, work, needs: &[usize], when| Step {
-        needs: needs.iter().copied().map(step_name).collect(),
-        when,
-        ..Step::new(step_name(position), work)
-    };
+fn release() -> Definition {
     let matrix = BTreeMap::from([("case".into(), Axis::Values("[1,2,3]".into()))]);
     let approval = Approval { role: None, not_requester: true, expires: Some(Span::seconds(2)) };
     let steps = vec![
@@ -67,11 +125,13 @@ pub(crate) fn release() -> Definition {
     Definition { overlap: Overlap::Allow, ..Definition::new("release", Trigger::Manual, action) }
 }
 
-/// Generates a workflow, which may run after some of these tasks.
-pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId]) -> Definition {
+/// Generates a workflow, which may run after some of `tasks` and call some of `callable`.
+pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> Definition {
     let mut steps = Vec::new();
-    for _ in 0..2 + rng.index(STEPS_MAX - 1) {
-        steps.push(draw_step(rng, &steps));
+    let count = 2 + rng.index(STEPS_MAX - 1);
+    let first_finally = count - rng.pick(&[0, 0, 1, 2]).min(count - 1);
+    for position in 0..count {
+        steps.push(draw_step(rng, &steps, callable, position >= first_finally));
     }
     let trigger = if rng.per_mille(300) {
         Trigger::Interval { every: Span(rng.between(8_000, 20_000)), anchor: None }
@@ -94,17 +154,20 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId]) -> Definition {
     definition
 }
 
-fn draw_step(rng: &mut SimRng, earlier: &[Step]) -> Step {
-    let needs: Vec<&Step> = earlier.iter().rev().filter(|_| rng.per_mille(600)).take(2).collect();
-    let work = if rng.per_mille(180) {
+fn draw_step(rng: &mut SimRng, earlier: &[Step], callable: &[TaskId], is_finally: bool) -> Step {
+    let peers = earlier.iter().rev().filter(|step| step.is_finally == is_finally);
+    let needs: Vec<&Step> = peers.filter(|_| rng.per_mille(600)).take(2).collect();
+    let work = if rng.per_mille(150) {
+        call(rng.pick(callable))
+    } else if rng.per_mille(180) && !is_finally {
         let expires = rng.per_mille(600).then(|| Span(rng.between(300, 3_000)));
         StepWork::Approval(Approval { role: None, not_requester: rng.per_mille(400), expires })
     } else {
         work(rng.between(5, BLOCKING_MS_MAX), rng.pick(&[0, 0, 100, 400]))
     };
-    let mut step = Step::new(step_name(earlier.len()), work);
+    let mut step = Step { is_finally, ..Step::new(step_name(earlier.len()), work) };
     step.needs = needs.iter().map(|need| need.name.clone()).collect();
-    if !needs.is_empty() {
+    if !needs.is_empty() || is_finally {
         step.when = rng.pick(&[When::Succeeded, When::Succeeded, When::Failed, When::Always]);
     }
     let source = needs.iter().find(|need| need.matrix.is_empty() && need.action().is_some());
@@ -120,6 +183,9 @@ fn draw_step(rng: &mut SimRng, earlier: &[Step]) -> Step {
         let values = Axis::Values(format!("{:?}", (0..rng.between(1, 4)).collect::<Vec<_>>()));
         step.matrix.insert("shard".into(), source.map_or(values, |result| Axis::From(result + "/shards")));
         step.max_parallel = rng.pick(&[None, Some(1), Some(2)]);
+    }
+    if step.call().is_some() {
+        return step;
     }
     step.retry = rng.per_mille(200).then(|| retry(rng));
     step.timeout = rng.per_mille(80).then_some(Span(BLOCKING_MS_MAX / 2));

@@ -242,8 +242,31 @@ fn a_clean_up_that_a_cancellation_skips_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn a_finally_step_that_a_rejection_skips_is_found() {
+    check_found(Plant::Program(Bug::SkippedFinally), Profile::Workflows, 1, &["clean-up"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_call_that_outlives_a_cancellation_is_found() {
+    check_found(Plant::Program(Bug::UncancelledCall), Profile::Workflows, 2, &["call"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_call_that_does_not_share_the_pool_of_its_caller_is_found() {
+    check_found(Plant::Program(Bug::UnsharedPool), Profile::Workflows, 1, &["call"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_forgotten_failure_of_a_matrix_item_is_found() {
-    check_found(Plant::Program(Bug::ForgottenItemFailure), Profile::Workflows, 1, &["run-status"]);
+    check_found(
+        Plant::Program(Bug::ForgottenItemFailure),
+        Profile::Workflows,
+        1,
+        &["run-status", "step-order"],
+    );
 }
 
 #[test]
@@ -290,7 +313,7 @@ fn a_skipped_chunk_of_output_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_lent_occurrence_that_the_cluster_fires_is_found() {
-    check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 2, &["lent-once"]);
+    check_found(Plant::Program(Bug::FiredLentOccurrence), Profile::Offline, 3, &["lent-once"]);
 }
 
 #[test]
@@ -308,7 +331,7 @@ fn a_lent_start_that_is_not_in_the_ledger_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_returned_occurrence_that_never_fires_is_found() {
-    check_found(Plant::Program(Bug::DroppedReturnedOccurrence), Profile::Offline, 1, &["lent-returned"]);
+    check_found(Plant::Program(Bug::DroppedReturnedOccurrence), Profile::Offline, 2, &["lent-returned"]);
 }
 
 #[test]
@@ -387,6 +410,12 @@ fn a_host_that_follows_a_jump_of_its_clock_is_found() {
 #[ignore = "long"]
 fn a_host_that_trusts_a_copy_of_its_ledger_is_found() {
     check_found(Plant::Program(Bug::TrustedLedgerCopy), Profile::Offline, 8, &["lent-once", "lent-outcome"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_busy_host_that_withholds_its_lent_starts_is_found() {
+    check_found(Plant::Program(Bug::StarvedLoanReport), Profile::Offline, 2, &["lent-reported"]);
 }
 
 #[test]

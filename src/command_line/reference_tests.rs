@@ -81,7 +81,11 @@ fn every_metric_is_listed() {
 fn every_code_of_a_problem_is_listed_and_no_other() {
     let is_code =
         |text: &&str| text.len() > 3 && text.chars().all(|char| char == '_' || char.is_ascii_lowercase());
-    let source = include_str!("../../crates/api/src/problem.rs").split('"');
+    let source = concat!(
+        include_str!("../../crates/api/src/problem.rs"),
+        include_str!("../../crates/api/src/problem/rejections.rs")
+    )
+    .split('"');
     let returned: BTreeSet<&str> = source.filter(is_code).filter(|word| *word != "type").collect();
     let (_, text) = page("errors.md");
     let cells = text.lines().filter_map(|row| row.split('|').nth(2));

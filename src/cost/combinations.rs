@@ -144,7 +144,13 @@ impl Combination {
             Cause::Event => Request::PublishEvent { name: "push".into(), payload },
             Cause::Hook => {
                 let (hook, key_digest) = (
-                    Hook { verify: Verification::Github, event: "push".into(), types: Vec::new() },
+                    Hook {
+                        verify: Verification::Github,
+                        event: "push".into(),
+                        types: Vec::new(),
+                        sender: None,
+                        subjects: Default::default(),
+                    },
                     Hash::of(b""),
                 );
                 let credentials = HookCredentials { key_digest, encrypted: Sealed::encrypted(1, 1, vec![1]) };
@@ -161,6 +167,7 @@ impl Combination {
                     body_bytes: 1,
                     body_digest: key_digest,
                     is_reduced: false,
+                    sender: None,
                 };
                 Request::Hook(
                     HookRequest::Deliver { key_digest, receipt, event: "push".into(), payload },

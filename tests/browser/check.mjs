@@ -110,6 +110,7 @@ const steps = {
     await page.getByRole("button", { name: "Review changes" }).click();
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByText("04:30").first().waitFor();
+    await page.getByText("Why did it run or not run?").click();
     await page.getByLabel("Time to explain, UTC").fill("2020-01-01T04:30");
     await page.getByRole("button", { name: "Explain" }).click();
     await page.getByRole("status").filter({ hasText: "created" }).waitFor();
@@ -259,7 +260,7 @@ const steps = {
     await page.goto("/tasks");
     const task = await page.locator("#main").getByRole("link", { name: "nightly" }).first().getAttribute("href");
     await page.goto(task);
-    const run = await page.locator('.rows a[href^="/executions/"]').first().getAttribute("href");
+    const run = await page.locator('.run-list a[href^="/executions/"]').first().getAttribute("href");
     const storageState = await page.context().storageState();
     const wrong = [];
     for (const colorScheme of ["light", "dark"]) {

@@ -56,7 +56,8 @@ await withDemo(process.argv[2], async (page) => {
   await page.getByRole("button", { name: "Retry run" }).waitFor();
   const run = page.url();
 
-  await follow("build");
+  await page.locator(".pane").getByText("error: *** was refused").waitFor();
+  await follow("Full log");
   const log = page.getByRole("group", { name: "Output of attempt 1" });
   await log.getByText("error: *** was refused").waitFor();
   await page.waitForFunction(() => {
@@ -82,8 +83,8 @@ await withDemo(process.argv[2], async (page) => {
   await press("Retry run");
   await follow("Review approval: gate");
   await press("Approve");
-  await page.goto(run);
-  await page.getByText("run status: succeeded").waitFor();
+  await page.locator("#main .head").getByText("Succeeded").waitFor();
+  await page.getByText("More", { exact: true }).click();
   await follow("Artifacts");
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "package.txt" }).click()]);
   assert.equal(readFileSync(await download.path(), "utf8"), "package 2.7\n");

@@ -16,7 +16,7 @@ const [binary, screenshots] = process.argv.slice(2);
 /** Pages of one kind have the same path, except for ids and names. */
 function kindOf(path, html) {
   const kind = path.replace(/\?.*/, "").replace(/[0-9a-f-]{36}|demo[^/]*|(?<=timers\/)[^/]+/g, "x");
-  return `${kind.slice(1).replaceAll("/", "-") || "home"}${html.includes('class="graph"') ? "-graph" : ""}`;
+  return `${kind.slice(1).replaceAll("/", "-") || "home"}${html.match(/class="(graph|steps)"/)?.[1].replace(/^/, "-") ?? ""}`;
 }
 
 /** Requests every linked path once, and returns one path of each kind. */
@@ -45,7 +45,7 @@ await withDemo(binary, async (page) => {
   await page.addInitScript(() => { window.EventSource = EventTarget; });
   const problems = [];
   const kinds = await crawl(page, problems);
-  for (const kind of ["tasks-x-edit", "executions-x-graph", "settings-secrets", "incidents"]) {
+  for (const kind of ["tasks-x-edit", "tasks-x-graph", "executions-x-steps", "settings-secrets", "incidents"]) {
     if (!kinds.has(kind)) problems.push(`no link leads to ${kind}`);
   }
   for (const [kind, path] of kinds) {

@@ -167,6 +167,7 @@ async function useDashboard(url, { token, ask }, expectedCookie) {
   await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Change" }).click()]);
   assert.deepEqual([page.url(), await page.getByLabel("Time zone").inputValue()], [execution, "Asia/Tokyo"]);
 
+  await page.locator(".user summary").click();
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.getByLabel("Token").waitFor();
   await page.goto(`${url}/tasks`);

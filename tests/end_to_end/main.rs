@@ -77,6 +77,7 @@ mod overdue;
 mod overlap;
 mod owner_rights;
 mod parameters;
+mod pipelines;
 mod probes;
 mod processes;
 mod queues;

@@ -186,6 +186,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/executions/status", "viewer", 200, ""),
     ("GET", "/api/executions/{id}", "viewer", 404, ""),
     ("PATCH", "/api/executions/{id}", "operator", 404, r#"{"priority": 9}"#),
+    ("GET", "/api/executions/{id}/causes", "viewer", 404, ""),
     ("GET", "/api/executions/{id}/logs", "viewer", 404, ""),
     ("GET", "/api/executions/{id}/artifacts", "viewer", 404, ""),
     ("GET", "/api/executions/{id}/artifacts/content", "viewer", 400, ""),

@@ -129,7 +129,8 @@ fn a_kept_pause_changed_values_and_empty_input_are_reported() {
     let kept = apply(&api, CLUSTER, &["--dry-run", "--check"]).expect(0);
     assert_eq!(kept.err, "note: a paused task stays paused unless its file has `state: active`: sync\n");
 
-    let changed = CLUSTER.replace("{name: sync,", "{name: sync, state: active,").replace("-q 42", "-q hush");
+    let changed =
+        CLUSTER.replace("{name: sync,", "{name: sync, state: active,").replace("-q 42", "-q --token=hush");
     let drift = apply(&api, &changed, &["--dry-run", "--check"]).expect(1);
     assert!(drift.out.contains(r#"state: "paused" -> "active""#), "{drift:?}");
     assert!(drift.out.contains("deploy: action") && !drift.out.contains("hush"), "{drift:?}");

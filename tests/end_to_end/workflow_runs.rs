@@ -322,13 +322,15 @@ fn the_page_of_a_run_shows_its_steps_and_retries_from_one() {
         signed_in.header("set-cookie").and_then(|cookie| cookie.split(';').next()).expect("a session");
     let page = |path: &str| browser.send("GET", path, &[("Cookie", cookie)], None).body;
 
-    let plan = format!("/executions/{}", text(&step(&ended, "plan"), "execution_id"));
+    let plan = text(&step(&ended, "plan"), "execution_id");
     let retry = format!("/executions/{id}/steps/deploy/retry");
     let shown = page(&format!("/executions/{id}?step=test"));
     for part in ["3 succeeded", "shard=b", &plan, &retry] {
         assert!(shown.contains(part), "{part} in {shown}");
     }
-    assert!(["release / plan", "planning", "3 succeeded"].iter().all(|part| page(&plan).contains(part)));
+    for path in [format!("/executions/{plan}"), format!("/executions/{id}?select={plan}")] {
+        assert!(page(&path).contains("planning"), "{path}");
+    }
 
     let origin = format!("http://{}", api.address);
     let headers = [("Cookie", cookie), ("Origin", &origin), ("Sec-Fetch-Site", "same-origin"), form];

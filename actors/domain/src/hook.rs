@@ -2,10 +2,12 @@
 //!
 //! Does not contain: the verification of signatures, which needs the master key and a clock.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
 use crate::identifier::CommandId;
 use crate::record::Hash;
 use crate::task::sealed::Sealed;
@@ -33,10 +35,15 @@ pub enum Verification {
     Standard,
     /// Only the key in the URL.
     None,
+    /// Bitbucket's signature.
+    Bitbucket(Since<23>),
+    /// Slack's signature.
+    Slack(Since<23>),
 }
 
 words!(Verification {
-    "github" => Github, "gitlab" => Gitlab, "stripe" => Stripe, "standard" => Standard, "none" => None
+    "github" => Github, "gitlab" => Gitlab, "bitbucket" => Bitbucket(Since), "slack" => Slack(Since),
+    "stripe" => Stripe, "standard" => Standard, "none" => None
 });
 
 /// The definition of a hook, without its credentials.
@@ -48,6 +55,12 @@ pub struct Hook {
     pub event: String,
     /// The sender's event types that are published; all if empty.
     pub types: Vec<String>,
+    /// A JSON Pointer to the field of the body that names the person who caused a delivery.
+    #[serde(with = "Since::<23>")]
+    pub sender: Option<String>,
+    /// The subjects of those names. Any other name is its own subject.
+    #[serde(with = "Since::<23>")]
+    pub subjects: BTreeMap<String, String>,
 }
 
 /// The credentials of a hook.
@@ -72,6 +85,9 @@ pub struct Receipt {
     pub body_digest: Hash,
     /// Whether the payload has only the parts of the body that tasks refer to.
     pub is_reduced: bool,
+    /// The subject of the person who caused it.
+    #[serde(with = "Since::<23>")]
+    pub sender: Option<Arc<str>>,
 }
 
 /// A request on a hook.

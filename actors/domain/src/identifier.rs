@@ -85,6 +85,7 @@ impl ExecutionId {
         // Always the first version that has the occurrence, so that it keeps its execution ID.
         let version = match occurrence {
             Occurrence::Monitor { .. } => 17,
+            Occurrence::Called { .. } => 23,
             Occurrence::Timer { .. } => crate::timer::FORMAT,
             Occurrence::Step { .. } => crate::workflow::FORMAT,
             _ => crate::codec::OLDEST,

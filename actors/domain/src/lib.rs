@@ -62,6 +62,7 @@ pub mod shard;
 pub mod sparse_box;
 pub mod spelling;
 pub mod task;
+pub mod template;
 pub mod tenant;
 pub mod timer;
 pub mod timestamp;

@@ -205,6 +205,14 @@ pub const MATRIX_ITEMS_MAX: usize = 10_000;
 pub const MATRIX_BYTES_MAX: usize = 192 * 1024;
 /// Items of one matrix that are open at once, also the highest `max_parallel`.
 pub const MATRIX_PARALLEL_MAX: u32 = 1_000;
+/// Bytes of a run's title. A longer one is shortened.
+pub const TITLE_BYTES_MAX: usize = 200;
+/// How many calls may be nested.
+pub const CALL_DEPTH_MAX: usize = 8;
+/// How many items of a matrix of calls are open at once by default.
+pub const CALLS_PARALLEL: u32 = 100;
+/// Schedules of one task.
+pub const SCHEDULES_MAX: usize = 16;
 /// Bytes of the result of a step from which a matrix comes, and of all results of a matrix that a step reads.
 pub const STEP_RESULTS_BYTES_MAX: usize = 160 * 1024;
 /// Agents of one tenant.

@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 
 use escapement_domain::codec;
+use escapement_domain::execution::progress::{self, AttemptProgress, OutputProgress};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
@@ -144,6 +145,9 @@ pub struct CapturedOutput {
     written: Notify,
     /// Subscribers to each execution's output.
     followers: Mutex<BTreeMap<ExecutionId, watch::Sender<()>>>,
+    /// The latest report of each attempt that has not been recorded.
+    progress: Mutex<BTreeMap<(ExecutionId, u32), OutputProgress>>,
+    progressed: Notify,
 }
 
 /// Writes buffered output and returns its index rows.
@@ -182,7 +186,22 @@ impl CapturedOutput {
     ) -> io::Result<Arc<Self>> {
         let (waiting, followers) = Default::default();
         let packs = Arc::new(Packs::open(storage, files, damage)?);
-        Ok(Arc::new(Self { packs, waiting, wake: Notify::new(), written: Notify::new(), followers }))
+        Ok(Arc::new(Self {
+            packs,
+            waiting,
+            wake: Notify::new(),
+            written: Notify::new(),
+            followers,
+            progress: Mutex::default(),
+            progressed: Notify::new(),
+        }))
+    }
+
+    /// Waits for reports of progress in the output, and takes them.
+    pub async fn take_progress(&self) -> Vec<AttemptProgress> {
+        self.progressed.notified().await;
+        let reports = std::mem::take(&mut *self.progress.lock());
+        reports.into_iter().map(|((execution, attempt), report)| (execution, attempt, report)).collect()
     }
 
     /// Reads an execution's output on this node after a cursor, for one attempt or all.
@@ -384,6 +403,10 @@ impl Sink {
 
 impl OutputSink for Sink {
     fn write(&self, chunk: OutputChunk) {
+        if let Some(report) = progress::parse(&chunk.text) {
+            self.output.progress.lock().insert((self.execution, self.attempt), report);
+            self.output.progressed.notify_one();
+        }
         let mut state = self.state.lock();
         let stream = LineStream::from(chunk.stream);
         // System messages have their own budget and are kept after truncation, because they say how the

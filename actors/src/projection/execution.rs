@@ -4,25 +4,26 @@
 //! The timestamps of finished attempts come from the worker, and so do those of a lent occurrence, whose records
 //! may be written hours later.
 
-use std::borrow::Cow;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use escapement_domain::codec::{self, CodecError, Since};
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause, RunEvent};
+use escapement_domain::event::{AttemptEnded, Event, RequeueCause, RunEvent};
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
+use escapement_domain::execution::state::{Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::WorkflowEvent;
 use serde::{Deserialize, Serialize};
 
 use super::attempt_worker::AttemptWorker;
 use super::lent;
+pub use super::reason::Reason;
 use super::workflow::WorkflowRow;
 
 /// Number of most recent attempts that a row keeps.
@@ -88,6 +89,12 @@ pub struct ExecutionRow {
     /// Its rounds, if it has started as a workflow.
     #[serde(with = "Since::<19>")]
     pub workflow: Option<Box<WorkflowRow>>,
+    /// Its number among the runs of its task. Steps, skips and runs from before format 23 have none.
+    #[serde(with = "Since::<23>")]
+    pub number: Option<NonZeroU64>,
+    /// Milliseconds between its earlier ends and their manual retries.
+    #[serde(with = "Since::<23>")]
+    pub ended_for_ms: u64,
 }
 
 /// One attempt.
@@ -161,69 +168,6 @@ pub struct Progress {
     pub message: Arc<str>,
 }
 
-/// Why an execution did not start immediately or did not complete.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reason {
-    /// It was skipped.
-    Skipped(escapement_domain::event::SkipReason),
-    /// It was cancelled.
-    Cancelled(CancelCause),
-    /// Its attempt was lost, and it is at-most-once or has lost too many attempts.
-    Lost(RequeueCause),
-    /// It waited for earlier executions of its task.
-    Held,
-    /// It failed and is not retried.
-    GivenUp(GiveUpCause),
-    /// It was lent to a host and is lost. It has no attempt if its start is unknown.
-    LostOnLoan(Since<20>),
-}
-
-impl Reason {
-    /// Returns a human-readable explanation.
-    #[must_use]
-    pub fn explanation(&self) -> Cow<'static, str> {
-        Cow::Borrowed(match self {
-            Self::Skipped(reason) => return reason.explanation(),
-            Self::Cancelled(CancelCause::Requested) => "it was cancelled on request",
-            Self::Cancelled(CancelCause::Superseded) => {
-                "a newer occurrence of the task replaced it (overlap: cancel_running)"
-            }
-            Self::Cancelled(CancelCause::TaskDeleted) => "its task was deleted",
-            Self::Cancelled(CancelCause::MonitorReset { .. }) => {
-                "its monitor was paused, removed, upgraded or restored from a backup"
-            }
-            Self::Cancelled(CancelCause::OwnerDisabled { .. }) => "its task's owner is disabled or revoked",
-            Self::Cancelled(CancelCause::RunTimedOut { .. }) => "its run timed out (execution_timeout)",
-            Self::Cancelled(CancelCause::StepCancelled { .. }) => "one of its steps was cancelled",
-            Self::Cancelled(CancelCause::HostUnavailable { .. }) => {
-                "its host went offline or was drained before it started (if_offline: skip)"
-            }
-            Self::Cancelled(CancelCause::FailureLimit { .. }) => {
-                "too many other hosts had failed (stop_after_failures)"
-            }
-            Self::Cancelled(CancelCause::OutOfTime) => GiveUpCause::ExecutionTimeout.explanation(),
-            Self::Lost(RequeueCause::LeaseExpired { .. }) => {
-                "its worker sent no heartbeat before the lease expired, and the task is delivered at most once"
-            }
-            Self::Lost(RequeueCause::HandedBack { .. }) => {
-                "its worker stopped before finishing it, and the task is delivered at most once"
-            }
-            Self::Lost(RequeueCause::TooManyLosses { .. }) => {
-                "too many attempts were lost (retry.max_losses)"
-            }
-            Self::Lost(RequeueCause::Stalled { .. }) => {
-                "its host was silent for longer than lost_after, and the next run was waiting"
-            }
-            Self::Lost(_) => "its worker was lost and the task is delivered at most once",
-            Self::LostOnLoan(_) => {
-                "it was lent to its host (offline), which reported no result; it may have run, so it is not repeated"
-            }
-            Self::Held => "it waited for an earlier execution of the task to finish (overlap policy)",
-            Self::GivenUp(cause) => cause.explanation(),
-        })
-    }
-}
-
 impl ExecutionRow {
     /// Returns the trigger's name in the API.
     #[must_use]
@@ -233,6 +177,7 @@ impl ExecutionRow {
             Occurrence::Manual(_) => "manual",
             Occurrence::Monitor { .. } => "monitor",
             Occurrence::Timer { .. } => "timer",
+            Occurrence::Called { .. } => "call",
             Occurrence::Step { .. } => "step",
             Occurrence::Backfill { .. } => "backfill",
             Occurrence::Event(_) => "event",
@@ -261,6 +206,19 @@ impl ExecutionRow {
         // A step of a chain has its run's scheduled time, but is due only when it is fired.
         let is_chain_step = matches!(self.occurrence, Occurrence::After { .. });
         in_time.map(|fired| if is_chain_step { 0 } else { fired.since(self.scheduled_at).0 })
+    }
+
+    /// How long it has run, or ran, without the time before a manual retry.
+    #[must_use]
+    pub fn duration(&self, now: Timestamp) -> Option<Span> {
+        let whole = self.finished_at.unwrap_or(now).since(self.started_at?);
+        Some(Span(whole.0.saturating_sub(self.ended_for_ms)))
+    }
+
+    /// Its duration, if it has started and ended.
+    #[must_use]
+    pub fn final_duration(&self) -> Option<Span> {
+        self.duration(self.finished_at?)
     }
 
     /// Why it was skipped, if it was.
@@ -332,10 +290,12 @@ impl ExecutionRow {
                 task_version,
                 held,
                 binding,
+                number,
                 ..
             } => {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
                 row.fired_at = Some(at);
+                row.number = NonZeroU64::new(*number);
                 row.clock_ahead_ms = if lent.is_some() { 0 } else { header.ahead_ms };
                 row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
                 row.bind(binding.as_ref(), header);
@@ -412,6 +372,8 @@ impl ExecutionRow {
             binding: None,
             requested_by: None,
             workflow: None,
+            number: None,
+            ended_for_ms: 0,
         }
     }
 
@@ -438,7 +400,7 @@ impl ExecutionRow {
         let sequence = record.header.sequence;
         match &record.event {
             Event::TaskStarted { attempt, holder, token_offset, .. } => {
-                if matches!(holder, Holder::Cluster { .. }) && self.workflow.is_none() {
+                if matches!(holder, Holder::Cluster { .. }) && self.workflow.is_none() && !self.id.is_step() {
                     self.workflow = Some(Box::new(WorkflowRow::new(*attempt, self.requested_by.clone())));
                 }
                 let at = holder.lent().map_or(at, |lent| lent.handled_at);
@@ -561,7 +523,12 @@ impl ExecutionRow {
         self.status = Status::Queued;
         // An occurrence that was skipped is fired now.
         self.fired_at.get_or_insert(at);
-        self.finished_at = None;
+        // A row without a number may have to stay readable by an older release.
+        if let Some(ended) =
+            self.finished_at.take().filter(|_| self.started_at.is_some() && self.number.is_some())
+        {
+            self.ended_for_ms += at.since(ended).0;
+        }
         self.result = None;
         self.error = None;
         self.reason = None;

@@ -41,12 +41,12 @@ pub struct ExecutionMetrics {
 impl ExecutionMetrics {
     /// Summarizes an execution with the usage of its last attempt.
     pub(super) fn of(row: &ExecutionRow) -> Self {
-        let took = row.started_at.zip(row.finished_at).filter(|_| row.status == Status::Succeeded);
+        let took = row.final_duration().filter(|_| row.status == Status::Succeeded);
         Self {
             status: row.status,
             retries: row.attempt.saturating_sub(1),
             usage: row.attempts.last().and_then(|attempt| attempt.usage),
-            took: took.map(|(began, ended)| ended.since(began).0),
+            took: took.map(|took| took.0),
             late: row.lateness_ms(),
         }
     }

@@ -28,6 +28,7 @@ mod models;
 mod pipeline;
 mod pruning;
 mod quarters;
+mod reason;
 mod repair;
 mod replay;
 mod rewriting;

@@ -43,8 +43,7 @@ impl Rollup {
         if let Some(fired_at) = row.fired_at {
             self.queue_times.add(started_at.since(fired_at).0);
         }
-        let finished =
-            row.finished_at.map(|at| LongestExecution { ran: at.since(started_at), started_at, id: row.id });
+        let finished = row.final_duration().map(|ran| LongestExecution { ran, started_at, id: row.id });
         self.longest = self.longest.max(finished);
     }
 

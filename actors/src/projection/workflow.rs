@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::execution::state::{Occurrence, Status};
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,24 @@ impl ExecutionRow {
     #[must_use]
     pub fn step_name(&self) -> Option<&str> {
         self.binding.as_ref()?.step.as_deref()
+    }
+
+    /// The title of its run.
+    #[must_use]
+    pub fn title(&self) -> Option<&str> {
+        self.binding.as_ref()?.title.as_deref().filter(|title| !title.is_empty())
+    }
+
+    /// The run whose step has called it.
+    #[must_use]
+    pub fn calling_run(&self) -> Option<ExecutionId> {
+        Some(self.binding.as_ref()?.caller.as_ref()?.run)
+    }
+
+    /// The execution that it calls, if it is such a step. It does not exist if the call could not be made.
+    #[must_use]
+    pub fn callee(&self) -> Option<ExecutionId> {
+        self.binding.as_ref()?.callee.as_deref().copied()
     }
 
     /// Its item of the step's matrix as JSON text, if it is one.

@@ -3,19 +3,16 @@
 //! Invariant: a problem says what the caller can do and reveals none of the node's internals. Details for
 //! operators go to the log, under the same correlation id.
 
+mod rejections;
+
 use std::fmt;
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::{HttpResponse, ResponseError};
-use escapement_domain::agent::AgentRejection;
-use escapement_domain::hook::HookRejection;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::response::Rejection;
 use escapement_domain::shard::ShardRejection;
-use escapement_domain::timer::TimerRejection;
-use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{JsonError, ValidationError};
 use escapement_responses::problem::FieldError;
 use escapement_security::TokenError;
@@ -400,130 +397,6 @@ impl From<ServiceError> for Problem {
             ServiceError::Broken { detail } => {
                 tracing::error!(%detail, "internal error while handling a request");
                 internal()
-            }
-        }
-    }
-}
-
-impl From<Rejection> for Problem {
-    fn from(rejection: Rejection) -> Self {
-        let detail = rejection.to_string();
-        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, &*detail);
-        let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, &*detail);
-        match &rejection {
-            Rejection::NoSuchTask
-            | Rejection::NoSuchExecution
-            | Rejection::NoSuchBackfill
-            | Rejection::NoSuchCalendar { .. }
-            | Rejection::MissingCalendars { .. }
-            | Rejection::NoSuchPool { .. }
-            | Rejection::NoSuchSecret { .. }
-            | Rejection::NoSuchApiKey { .. }
-            | Rejection::NoSuchGrant { .. }
-            | Rejection::NoSuchNotification { .. }
-            | Rejection::NoSuchLegalHold { .. }
-            | Rejection::Hook(HookRejection::NoSuchHook, _)
-            | Rejection::NoSuchAlert { .. }
-            | Rejection::NoSuchProblem { .. }
-            | Rejection::NoSuchIncident { .. }
-            | Rejection::NoSuchMessage { .. }
-            | Rejection::NoSuchTenant { .. }
-            | Rejection::NoSuchLimit => Self::not_found(detail),
-            Rejection::ApiKeyExists { .. } => conflict("api_key_exists", "API key exists"),
-            Rejection::PoolInUse { .. } => conflict("pool_in_use", "Pool in use"),
-            Rejection::PoolTooSmall { .. } => unprocessable("pool_too_small", "Pool too small"),
-            Rejection::CalendarInUse { name, tasks } => {
-                let users =
-                    if *tasks == 1 { "1 task references".into() } else { format!("{tasks} tasks reference") };
-                let detail = format!(
-                    "{users} the calendar `{name}`: remove it from their `calendars` first; GET \
-                     /api/scheduled-tasks/?calendar={name} lists them"
-                );
-                Self { detail, ..conflict("calendar_in_use", "Calendar in use") }
-            }
-            Rejection::OccurrencePassed { .. } => conflict("occurrence_passed", "Occurrence passed"),
-            Rejection::OccurrenceUnchanged { .. } => conflict("occurrence_unchanged", "Occurrence unchanged"),
-            Rejection::MovedIntoThePast { .. } => unprocessable("moved_into_the_past", "Moved into the past"),
-            Rejection::VersionMismatch { current } => Self::version_mismatch(*current),
-            Rejection::MissingTasks { .. } => unprocessable("no_such_task", "No such task"),
-            Rejection::ChainCycle { .. } => unprocessable("chain_cycle", "Dependency cycle"),
-            Rejection::TaskAwaited { .. } => conflict("task_awaited", "Task has dependents"),
-            Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
-            Rejection::Workflow(rejection, _) => match rejection {
-                WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),
-                WorkflowRejection::OwnRequest => Self::forbidden(&*detail),
-                WorkflowRejection::StepRetry => conflict("wrong_status", "Wrong status"),
-                WorkflowRejection::NoSuchStep => unprocessable("invalid", "Invalid content"),
-            },
-            Rejection::RunOpen => conflict("run_open", "Run in progress"),
-            Rejection::NothingToRetry => conflict("nothing_to_retry", "Nothing to retry"),
-            Rejection::ConditionNotMet { .. } => conflict("condition_not_met", "Condition not met"),
-            Rejection::Superseded { .. } => conflict("superseded", "Superseded"),
-            Rejection::Unschedulable { .. } => unprocessable("unschedulable", "Unschedulable"),
-            Rejection::WrongPhase { .. } => conflict("wrong_state", "Wrong state"),
-            Rejection::WrongStatus { status } => Self {
-                detail: format!("not allowed, because the execution's status is `{}`", status.name()),
-                ..conflict("wrong_status", "Wrong status")
-            },
-            Rejection::TaskExists => conflict("task_exists", "Task exists"),
-            Rejection::Outdated => conflict("outdated", "Outdated"),
-            Rejection::Incomplete { .. } => conflict("incomplete", "Incomplete"),
-            Rejection::StaleLease => conflict("stale_lease", "Stale lease"),
-            Rejection::UnknownWorker => conflict("unknown_worker", "Unknown worker"),
-            Rejection::KeyReused => unprocessable("idempotency_key_reused", "Idempotency key reused"),
-            Rejection::Timer(rejection, _) => rejection.into(),
-            Rejection::Hook(..) => conflict("hook_changed", "Hook changed"),
-            Rejection::Agent(rejection, _) => Self::of_agent(rejection, &detail),
-            Rejection::Shard(ShardRejection::NotHere, _) => Self::tenant_moving(),
-            Rejection::Shard(..) => conflict("move_conflict", "Move conflict"),
-            Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
-            Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
-            Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
-            Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
-            Rejection::ChangeRefused { pointer, cause, .. } => {
-                Self::from((**cause).clone()).at_pointer(pointer)
-            }
-            Rejection::Overdue { .. } | Rejection::Overtaken { .. } => {
-                Self::transient("busy", "Busy", detail)
-            }
-            Rejection::Expired { .. } => Self::transient(
-                "expired",
-                "Expired",
-                "this node's clock is far behind the cluster's; use another node",
-            ),
-            Rejection::Unreadable { .. } => {
-                tracing::error!(%detail, "the cluster cannot decode a command from this node");
-                Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
-            }
-        }
-    }
-}
-
-impl Problem {
-    fn of_agent(rejection: &AgentRejection, detail: &str) -> Self {
-        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
-        match rejection {
-            AgentRejection::NoSuchAgent | AgentRejection::NoSuchToken => Self::not_found(detail),
-            AgentRejection::NameTaken => conflict("agent_exists", "Agent exists"),
-            AgentRejection::OccurrenceLent => conflict("occurrence_lent", "Occurrence lent"),
-            AgentRejection::NameReserved
-            | AgentRejection::NameNotInToken(_)
-            | AgentRejection::NameNeedsToken(_) => {
-                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid", "Invalid content", detail)
-            }
-        }
-    }
-}
-
-impl From<&TimerRejection> for Problem {
-    fn from(rejection: &TimerRejection) -> Self {
-        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, rejection.to_string());
-        match rejection {
-            TimerRejection::WrongTrigger => conflict("wrong_trigger", "Wrong trigger"),
-            TimerRejection::Pending { .. } => conflict("timers_pending", "Timers pending"),
-            TimerRejection::NotPending { .. } => Self::no_such_timer(),
-            TimerRejection::Fired { execution } => {
-                Self { execution: Some(Box::new(*execution)), ..conflict("timer_fired", "Timer fired") }
             }
         }
     }

@@ -214,6 +214,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(executions::get, token(Read, Execution)),
     operation!(executions::change, token(OperateTasks, Execution)),
     operation!(executions::logs, token(Read, Execution)),
+    operation!(executions::causes, token(Read, Execution)),
     operation!(test_results::list, token(Read, Execution)),
     operation!(artifacts::list, token(Read, Execution)),
     operation!(artifacts::download, token(Read, Execution)),

@@ -50,7 +50,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
         Event::BackfillEnded { task, backfill, left_out } => json!({
             "task_id": task.to_string(), "backfill_id": backfill.to_string(), "left_out": left_out,
         }),
-        Event::EventPublished { event, name, payload } => {
+        Event::EventPublished { event, name, payload, .. } => {
             json!({ "event_id": event.to_string(), "name": name, "payload": sealed_text(payload) })
         }
         Event::EventHandedOut(Distribution { event, up_to, met }) => json!({
@@ -413,6 +413,7 @@ fn trigger(occurrence: Occurrence) -> &'static str {
         Occurrence::Manual(_) => "manual",
         Occurrence::Monitor { .. } => "monitor",
         Occurrence::Timer { .. } => "timer",
+        Occurrence::Called { .. } => "call",
         Occurrence::Step { .. } => "step",
         Occurrence::Backfill { .. } => "backfill",
         Occurrence::Event(_) => "event",
@@ -434,6 +435,7 @@ fn made_by(occurrence: Occurrence) -> Value {
         Occurrence::Step { run, round, step, item, .. } => {
             json!({ "run_id": run.to_string(), "round": round, "position": step, "item": item })
         }
+        Occurrence::Called { step, .. } => json!({ "step_execution_id": step.to_string() }),
         Occurrence::Joined { end } => json!({ "last_end_seq": end }),
         Occurrence::Monitor { sequence, .. } | Occurrence::Timer { sequence, .. } => {
             json!({ "seq": sequence })
@@ -453,6 +455,8 @@ fn cancel_cause(cause: CancelCause) -> &'static str {
         CancelCause::StepCancelled { .. } => "step_cancelled",
         CancelCause::HostUnavailable { .. } => "host_unavailable",
         CancelCause::FailureLimit { .. } => "failure_limit",
+        CancelCause::CallerStopped { .. } => "caller_cancelled",
+        CancelCause::CalleeCancelled { .. } => "call_cancelled",
     }
 }
 

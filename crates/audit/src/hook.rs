@@ -8,7 +8,7 @@ pub(crate) fn hook_data(event: &HookEvent) -> Value {
     match event {
         HookEvent::Put { name, hook, has_new_url, .. } => json!({
             "hook": name, "verify": hook.verify.word(), "event": hook.event, "types": hook.types,
-            "new_url": has_new_url,
+            "new_url": has_new_url, "sender": hook.sender, "subjects": hook.subjects,
         }),
         HookEvent::Deleted { name } => json!({ "hook": name }),
         HookEvent::Delivered { name, event, receipt } => json!({
@@ -19,6 +19,7 @@ pub(crate) fn hook_data(event: &HookEvent) -> Value {
             "body_bytes": receipt.body_bytes,
             "body_sha256": receipt.body_digest.to_string(),
             "reduced": receipt.is_reduced,
+            "sender": receipt.sender,
         }),
     }
 }

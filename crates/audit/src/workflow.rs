@@ -82,8 +82,19 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("matrix", binding.matrix.as_ref().map(sealed_text)),
             ("host", binding.host.as_deref().map(Value::from)),
             ("timer_key", binding.timer.as_ref().map(|timer| Value::from(&*timer.key))),
+            ("title", binding.title.as_deref().map(Value::from)),
+            ("calling_run_id", binding.caller.as_ref().map(|caller| caller.run.to_string().into())),
+            ("called_execution_id", binding.callee.as_ref().map(|callee| callee.to_string().into())),
         ];
         fields.extend(bound.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
+        if let Some(requesters) =
+            binding.caller.as_ref().map(|_| &binding.requesters).filter(|it| !it.is_empty())
+        {
+            fields.insert("requesters".into(), json!(requesters));
+        }
+    }
+    if let Event::TaskScheduled { number: number @ 1.., .. } = event {
+        data["number"] = (*number).into();
     }
     data
 }

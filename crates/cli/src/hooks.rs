@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_client::screen::{Screen, note, short_time};
+use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::hooks::Hook;
 use escapement_service::hooks::input::HookDefinition;
 
 use crate::arguments::listing::ListOptions;
 use crate::secrets::secret;
+use crate::tasks::task_run::parse_assignment;
 
 const PUT_EXAMPLES: &str = "Examples:
   escapement hook put github --verify github --event push --type push --secret-file secret.txt
@@ -31,7 +33,7 @@ pub(crate) enum HookCommand {
         #[arg(value_name = "NAME")]
         name: String,
         /// How the sender is authenticated; with `none`, by the URL alone
-        #[arg(long, value_name = "SENDER", value_parser = ["github", "gitlab", "stripe", "standard", "none"])]
+        #[arg(long, value_name = "SENDER", value_parser = ["github", "gitlab", "bitbucket", "slack", "stripe", "standard", "none"])]
         verify: String,
         /// The event to publish; `{type}` in it stands for the sender's event type
         #[arg(long, value_name = "NAME")]
@@ -39,6 +41,12 @@ pub(crate) enum HookCommand {
         /// Publish only this event type of the sender; can be repeated
         #[arg(long = "type", value_name = "TYPE")]
         types: Vec<String>,
+        /// A JSON Pointer to the field that names the person who caused a delivery, such as /sender/login
+        #[arg(long, value_name = "POINTER")]
+        sender: Option<String>,
+        /// The subject of such a name, if it differs; can be repeated
+        #[arg(long = "subject", value_name = "NAME=SUBJECT", value_parser = parse_assignment, requires = "sender")]
+        subjects: Vec<(String, String)>,
         /// Read the sender's secret from this file, or from standard input with `-`
         #[arg(long, value_name = "FILE")]
         secret_file: Option<PathBuf>,
@@ -71,10 +79,17 @@ pub(crate) enum HookCommand {
 impl HookCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let request = match self {
-            Self::Put { name, verify, event, types, secret_file, secret_name } => {
+            Self::Put { name, verify, event, types, sender, subjects, secret_file, secret_name } => {
                 let value = secret_file.map(|file| secret::value(Some(&file))).transpose()?;
                 let secret = value.or_else(|| secret_name.map(|name| format!("{{{{secrets.{name}}}}}")));
-                let hook = HookDefinition { verify, secret, event, types };
+                let hook = HookDefinition {
+                    verify,
+                    secret,
+                    event,
+                    types,
+                    sender,
+                    subjects: subjects.into_iter().collect_tree(),
+                };
                 Request::put(["api", "hooks", &name]).with_fresh_key()?.json(&hook)?
             }
             Self::Show { name } => Request::get(["api", "hooks", &name]),
@@ -108,6 +123,8 @@ fn details(hook: &Hook, zone: Zone) -> String {
         ("secret", hook.secret.clone()),
         ("event", Some(hook.event.clone())),
         ("types", Some(types(hook))),
+        ("sender", hook.sender.clone()),
+        ("subjects", Some(pairs(&hook.subjects).join(", ")).filter(|subjects| !subjects.is_empty())),
         ("deliveries", Some(hook.deliveries.to_string())),
         ("last delivery", Some(last_delivery(hook, zone))),
         ("problem", hook.problem.clone()),

@@ -9,7 +9,6 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, json_text, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
@@ -18,6 +17,7 @@ use escapement_service::test_results::{CaseCounts, CaseStatus};
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;
+use crate::executions::execution_ref::execution_instead_of_task;
 use crate::tasks::task_ref::TaskRef;
 
 /// Number of recent executions searched for the latest one that started.
@@ -131,9 +131,7 @@ impl TestsCommand {
 
 /// Resolves an execution id, or a task to its latest execution that has started.
 async fn execution_of(named: &TaskRef, client: &Client) -> Result<String, Failure> {
-    if let Ok(id) = named.to_string().parse::<ExecutionId>()
-        && client.execute(&Request::get(["api", "executions", &id.to_string()])).await.is_ok()
-    {
+    if let Some(id) = execution_instead_of_task(named, client).await? {
         return Ok(id.to_string());
     }
     let request = Request::get(["api", "executions", ""])

@@ -81,7 +81,7 @@ impl Problem {
             404 => return self.not_found_advice(),
             409 if self.code == "owner_disabled" => "see who is disabled with `user disabled`",
             409 if self.code == "task_awaited" => {
-                "delete those tasks first, or let them run after others: `task update`"
+                "`task show ID` shows each; delete them first, or change their triggers and calls"
             }
             409 => return self.conflict_advice(),
             412 => {

@@ -127,7 +127,7 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     let ApprovalReview { approval, artifacts, subject } = match review {
         // The link in a notification outlives the approval.
         Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
-            return Ok(see_other(&format!("/executions/{id}")));
+            return back_to_run(&visitor).await;
         }
         review => review?,
     };
@@ -182,5 +182,15 @@ async fn decide(visitor: Visitor, form: DecisionForm, is_granted: bool) -> Page 
         }
     };
     visitor.call.service.workflow_service().decide_approval(&visitor.caller, id, is_granted, input).await?;
-    Ok(see_other(&format!("/executions/{id}")))
+    back_to_run(&visitor).await
+}
+
+async fn back_to_run(visitor: &Visitor) -> Page {
+    let row = visitor
+        .call
+        .service
+        .execution_service()
+        .execution(&visitor.caller, visitor.call.execution()?)
+        .await?;
+    Ok(see_other(&format!("/executions/{}", if row.id.is_step() { row.run() } else { row.id })))
 }

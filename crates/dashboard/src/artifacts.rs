@@ -17,12 +17,12 @@ struct ArtifactsPage {
     next: Option<String>,
 }
 
-struct FileLink {
-    path: String,
-    address: String,
+pub(crate) struct FileLink {
+    pub(crate) path: String,
+    pub(crate) address: String,
     attempt: u32,
     is_latest: bool,
-    size: String,
+    pub(crate) size: String,
     sha256: String,
 }
 
@@ -35,6 +35,11 @@ fn size(bytes: u64) -> String {
 }
 
 impl FileLink {
+    /// Without the name of its step.
+    pub(crate) fn within_step(view: &ArtifactView) -> Self {
+        Self { path: view.artifact.path.to_string(), ..Self::of(view) }
+    }
+
     fn of(view: &ArtifactView) -> Self {
         let path = encoded(&view.artifact.path);
         Self {

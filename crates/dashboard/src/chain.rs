@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_api::request::Parameters;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -24,7 +25,7 @@ const NAMES_BYTES_MAX: usize = 120;
 /// The size of a task's box, and how far apart columns and rows are.
 const WIDTH: usize = 148;
 const HEIGHT: usize = 48;
-const COLUMN: usize = 200;
+const COLUMN: usize = 178;
 const ROW: usize = 61;
 
 /// The layout of a chain, in pixels.
@@ -55,6 +56,11 @@ pub(crate) struct ChainStep {
 }
 
 impl ChainStep {
+    /// Where its texts begin, in pixels: after its icon, if it has one.
+    pub(crate) fn indent(&self) -> usize {
+        if self.icon.shape.is_empty() { 11 } else { 30 }
+    }
+
     /// The text alternative for screen readers.
     pub(crate) fn alt_text(&self) -> String {
         let here = if self.is_here { ", the current execution" } else { "" };
@@ -64,6 +70,10 @@ impl ChainStep {
 }
 
 impl Chain {
+    pub(crate) fn requested_page(parameters: &mut Parameters) -> Option<usize> {
+        usize::try_from(parameters.number("chain", 1..=u64::from(u32::MAX))?).ok()
+    }
+
     /// Lays out the chain of an execution; `None` if it is not part of one. The default page is the one
     /// with the execution.
     pub(crate) async fn of(
@@ -180,6 +190,6 @@ fn step_status(run: &RunView, step: &StepView, now: Timestamp) -> (StatusIcon, S
         let open = step.after.iter().filter(|task| !has_ended(task)).count();
         return (StatusIcon::SOON, format!("waiting for {}", counted(open, "task", "tasks")));
     };
-    let lasted = row.started_at.map(|began| format_duration(row.finished_at.unwrap_or(now).since(began)));
+    let lasted = row.duration(now).map(format_duration);
     (StatusIcon::of(row.status), lasted.unwrap_or_default())
 }

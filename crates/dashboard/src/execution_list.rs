@@ -1,5 +1,7 @@
 //! The list of all executions, with filters by task, status and scheduled time.
 
+use std::collections::BTreeMap;
+
 use actix_web::http::StatusCode;
 use askama::Template;
 use escapement_domain::execution::state::{Occurrence, Status};
@@ -10,12 +12,16 @@ use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRo
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded};
 use super::now::why;
+use super::paging::cut_text;
 use super::tasks::{WAITING, shortened};
 
 /// Executions per page.
 const ROWS: usize = 50;
 /// Tasks offered when a name is ambiguous.
 const CANDIDATES: usize = 10;
+/// The parameters that are shown with an execution, and the HTML of each value.
+const PARAMETERS_MAX: usize = 16;
+const VALUE_BYTES_MAX: usize = 200;
 pub(crate) const WAITING_STATUSES: [Status; 2] = [Status::Queued, Status::Retrying];
 
 #[derive(Template)]
@@ -52,6 +58,8 @@ struct StatusChoice {
 struct ListedExecution {
     id: String,
     name: String,
+    /// Its number and title, with a leading space.
+    number: String,
     icon: StatusIcon,
     detail: String,
     trigger: &'static str,
@@ -99,6 +107,33 @@ fn is_blocked(visitor: &Visitor, row: &ExecutionRow) -> bool {
 
 pub(crate) fn status_icon(visitor: &Visitor, row: &ExecutionRow) -> StatusIcon {
     if is_blocked(visitor, row) { WAITING } else { StatusIcon::of(row.status) }
+}
+
+pub(crate) fn trigger_name(row: &ExecutionRow) -> &'static str {
+    match row.occurrence {
+        Occurrence::Scheduled(_) | Occurrence::Moved(_) => "Schedule",
+        Occurrence::Manual(_) => "Manual",
+        Occurrence::Backfill { .. } => "Backfill",
+        Occurrence::Event(_) => "Event",
+        Occurrence::After { .. } | Occurrence::Joined { .. } => "Chain",
+        Occurrence::Monitor { .. } => "Monitor",
+        Occurrence::Step { .. } => "Workflow",
+        Occurrence::Timer { .. } => "Timer",
+        Occurrence::Called { .. } => "Call",
+    }
+}
+
+/// The beginnings of the values with which an execution was started.
+pub(crate) fn parameter_values(row: &ExecutionRow) -> Vec<(String, String)> {
+    let text = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
+    let values: BTreeMap<String, serde_json::Value> =
+        text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    let shown = |(name, value): (String, serde_json::Value)| {
+        let mut text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        cut_text(&mut text, VALUE_BYTES_MAX);
+        (name, text)
+    };
+    values.into_iter().take(PARAMETERS_MAX).map(shown).collect()
 }
 
 /// Finds tasks by id, by name, or else by a part of the name.
@@ -201,23 +236,19 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 fn listed(visitor: &Visitor, row: &ExecutionRow) -> ListedExecution {
     let service = &visitor.call.service;
     let detail = service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row));
-    let end = row.finished_at.unwrap_or_else(|| service.now());
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),
+        number: row
+            .number
+            .into_iter()
+            .map(|number| format!(" #{number}"))
+            .chain(row.title().map(|it| format!(" · {}", shortened(it))))
+            .collect(),
         icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
-        trigger: match row.occurrence {
-            Occurrence::Scheduled(_) | Occurrence::Moved(_) => "Schedule",
-            Occurrence::Manual(_) => "Manual",
-            Occurrence::Backfill { .. } => "Backfill",
-            Occurrence::Event(_) => "Event",
-            Occurrence::After { .. } | Occurrence::Joined { .. } => "Chain",
-            Occurrence::Monitor { .. } => "Monitor",
-            Occurrence::Step { .. } => "Workflow",
-            Occurrence::Timer { .. } => "Timer",
-        },
+        trigger: trigger_name(row),
         at: visitor.zone.day(row.scheduled_at),
-        duration: row.started_at.map(|start| format_duration(end.since(start))).unwrap_or_default(),
+        duration: row.duration(service.now()).map(format_duration).unwrap_or_default(),
     }
 }

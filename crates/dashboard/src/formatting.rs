@@ -65,6 +65,11 @@ pub(crate) fn counted(count: usize, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
+/// Such as `2 timed out`.
+pub(crate) fn counted_status((status, count): (Status, usize)) -> String {
+    format!("{count} {}", status.name().replace('_', " "))
+}
+
 /// The icon, colour and label of a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StatusIcon {

@@ -15,7 +15,7 @@ use actix_web::{FromRequest, HttpRequest, HttpResponse, HttpResponseBuilder, Res
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Call;
-use escapement_security::Permission;
+use escapement_security::{Permission, Role};
 use escapement_service::{Caller, ServiceError, TaskView};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -36,6 +36,8 @@ pub(crate) type Page = Result<HttpResponse, PageError>;
 pub(crate) struct Frame {
     pub(crate) title: String,
     pub(crate) tenant: String,
+    pub(crate) user: String,
+    pub(crate) roles: String,
     pub(crate) zone: &'static str,
     /// The other nodes, which a page offers as a fallback if this node goes down.
     pub(crate) others: String,
@@ -64,6 +66,8 @@ impl Frame {
         Self {
             title: title.into(),
             tenant: visitor.caller.tenant().to_owned(),
+            user: visitor.caller.principal.subject.clone(),
+            roles: visitor.caller.principal.roles.iter().map(Role::name).collect::<Vec<_>>().join(", "),
             zone: visitor.zone.name(),
             others: visitor.others.clone(),
             proxy: proxy(&visitor.call).unwrap_or_default(),

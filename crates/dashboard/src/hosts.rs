@@ -7,7 +7,8 @@ use escapement_domain::agent::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
 
-use super::formatting::{DisplayTime, counted};
+use super::execution_list::task_name;
+use super::formatting::{DisplayTime, StatusIcon, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
 use super::paging::{first_row, fitted};
 
@@ -38,6 +39,9 @@ struct HostRow {
     problems: Vec<AgentProblem>,
     /// When it went offline, if it is.
     offline_since: Option<DisplayTime>,
+    last_contact: String,
+    /// The page, the task's name, the status and the end of the execution that ended on it last.
+    last_result: Option<(String, String, StatusIcon, DisplayTime)>,
     /// Each label with the address of the hosts that have it.
     labels: Vec<(String, String)>,
     facts: String,
@@ -48,7 +52,7 @@ struct HostRow {
     action: Option<(String, &'static str)>,
 }
 
-fn condition(view: &AgentView) -> &'static str {
+pub(crate) fn condition(view: &AgentView) -> &'static str {
     if view.agent.is_revoked {
         "revoked"
     } else if view.is_drained {
@@ -59,6 +63,14 @@ fn condition(view: &AgentView) -> &'static str {
         "online"
     } else {
         "offline"
+    }
+}
+
+/// Heartbeats are not recorded, only the decision that they have stopped.
+pub(crate) fn last_contact(visitor: &Visitor, view: &AgentView) -> String {
+    match view.agent.is_online {
+        true => "within the last minute".into(),
+        false => format!("before {}", visitor.zone.day(view.agent.changed_at).text),
     }
 }
 
@@ -112,6 +124,16 @@ impl HostRow {
             problems: service.agent_service().problems(&visitor.caller, &view.name),
             is_offline: condition(view) == "offline",
             offline_since: (!agent.is_online).then(|| visitor.zone.relative(service.now(), agent.changed_at)),
+            last_contact: last_contact(visitor, view),
+            last_result: agent.last_result.map(|last| {
+                let at = visitor.zone.relative(service.now(), last.at);
+                (
+                    format!("/executions/{}", last.execution),
+                    task_name(visitor, last.task),
+                    StatusIcon::of(last.status),
+                    at,
+                )
+            }),
             labels: pairs(&agent.labels).map(|label| (address(&label, None, 0), label)).collect(),
             facts: pairs(&agent.report.facts).collect::<Vec<_>>().join(", "),
             running: format!(

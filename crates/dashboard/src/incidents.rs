@@ -1,6 +1,7 @@
 //! The open incidents of all notifications, and their acknowledgement.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use actix_web::web::Form;
 use askama::Template;
@@ -9,12 +10,12 @@ use escapement_domain::incident::Kind;
 use escapement_domain::timestamp::Span;
 use escapement_security::Permission;
 use escapement_service::notifications::IncidentView;
-use escapement_service::{Caller, Consistency};
+use escapement_service::{Caller, Consistency, NotificationView};
 use serde::Deserialize;
 
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
-use super::paging::{ROWS_MAX, first_row, fitted};
+use super::paging::{ROWS_MAX, excerpt, first_row, fitted};
 
 #[derive(Template)]
 #[template(path = "incidents.html")]
@@ -35,6 +36,8 @@ struct IncidentsPage<'a> {
 struct IncidentLine {
     notification: String,
     number: u64,
+    /// The incidents of further notifications about the same problem.
+    others: String,
     subject: String,
     page: String,
     problem: String,
@@ -73,8 +76,29 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
     }
 }
 
+/// The incidents of one problem, each with its notification. The first is the one that needs attention most.
+type ProblemIncidents<'a> = Vec<(&'a str, &'a IncidentView)>;
+
+fn by_problem(notifications: &[NotificationView]) -> Vec<ProblemIncidents<'_>> {
+    let mut problems = BTreeMap::<_, ProblemIncidents<'_>>::new();
+    for view in notifications {
+        for incident in &view.incidents {
+            problems
+                .entry((incident.kind, incident.task, &incident.subject))
+                .or_default()
+                .push((&view.name, incident));
+        }
+    }
+    let urgency = |(_, it): &(&str, &IncidentView)| {
+        (it.acknowledged.is_some(), Reverse((it.escalated, it.reported_at.is_some())))
+    };
+    problems.values_mut().for_each(|incidents| incidents.sort_by_key(urgency));
+    problems.into_values().collect()
+}
+
 impl IncidentLine {
-    async fn of(visitor: &Visitor, notification: &str, incident: &IncidentView) -> Self {
+    async fn of(visitor: &Visitor, incidents: &[(&str, &IncidentView)]) -> Self {
+        let (notification, incident) = incidents[0];
         let service = &visitor.call.service;
         // The incident was just read linearizably, so a local read is fresh enough.
         let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
@@ -89,6 +113,9 @@ impl IncidentLine {
         Self {
             notification: notification.to_owned(),
             number: incident.number,
+            others: excerpt(
+                incidents[1..].iter().map(|(name, other)| format!(", {name} #{}", other.number)).collect(),
+            ),
             subject: incident.subject.clone(),
             page: match (incident.task, incident.kind) {
                 (Some(task), _) => format!("/tasks/{task}"),
@@ -125,15 +152,14 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     let start = first_row(&mut parameters);
     parameters.finish()?;
     let found = visitor.call.service.notification_service().notifications(&visitor.caller).await?;
-    let mut incidents: Vec<(&str, &IncidentView)> =
-        found.iter().flat_map(|view| view.incidents.iter().map(|incident| (&*view.name, incident))).collect();
+    let mut incidents = by_problem(&found);
     let total = incidents.len();
-    let waiting = incidents.iter().filter(|(_, incident)| incident.acknowledged.is_none()).count();
-    incidents.retain(|(_, incident)| only.is_none_or(|only| only == incident.acknowledged.is_some()));
-    incidents.sort_by_key(|(_, incident)| (incident.acknowledged.is_some(), Reverse(incident.since)));
+    let waiting = incidents.iter().filter(|problem| problem[0].1.acknowledged.is_none()).count();
+    incidents.retain(|problem| only.is_none_or(|only| only == problem[0].1.acknowledged.is_some()));
+    incidents.sort_by_key(|problem| (problem[0].1.acknowledged.is_some(), Reverse(problem[0].1.since)));
     let mut rows = Vec::new();
-    for (notification, incident) in incidents.iter().skip(start).take(ROWS_MAX) {
-        rows.push(IncidentLine::of(&visitor, notification, incident).await);
+    for problem in incidents.iter().skip(start).take(ROWS_MAX) {
+        rows.push(IncidentLine::of(&visitor, problem).await);
     }
     let headline = match (total, waiting) {
         (0, _) => "No open incidents".into(),
@@ -165,10 +191,20 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     })))
 }
 
+/// Acknowledges an incident, and those of other notifications about the same problem.
 pub(crate) async fn acknowledge(visitor: Visitor, form: Form<AcknowledgementForm>) -> Page {
     let call = &visitor.call;
     let until = (form.hours > 0).then(|| call.service.now().plus(Span::hours(form.hours.into())));
     let service = call.service.notification_service();
-    service.acknowledge_incident(&visitor.caller, call.segment("name"), call.incident()?, until).await?;
+    let (name, number) = (call.segment("name"), call.incident()?);
+    service.acknowledge_incident(&visitor.caller, name, number, until).await?;
+    let found = service.notifications(&visitor.caller).await?;
+    let has_it =
+        |problem: &ProblemIncidents<'_>| problem.iter().any(|(own, it)| *own == name && it.number == number);
+    for (name, other) in by_problem(&found).into_iter().find(has_it).unwrap_or_default() {
+        if other.acknowledged.is_none() {
+            service.acknowledge_incident(&visitor.caller, name, other.number, until).await?;
+        }
+    }
     Ok(see_other("/incidents?done=acknowledged"))
 }

@@ -37,7 +37,6 @@ mod provider_sign_in;
 mod report;
 mod routes;
 mod run_form;
-mod run_steps;
 mod runs;
 mod session;
 mod settings;
@@ -52,6 +51,7 @@ mod time_line;
 mod timers;
 mod week;
 mod why;
+mod workflow_run;
 mod zone;
 
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -71,6 +71,7 @@ const STYLE: &str = concat!(
     include_str!("../styles/editing.css"),
     include_str!("../styles/lists.css"),
     include_str!("../styles/executions.css"),
+    include_str!("../styles/runs.css"),
     include_str!("../styles/features.css"),
     include_str!("../styles/settings.css")
 );

@@ -499,6 +499,8 @@ mod tests {
             older_undelivered: 0,
         };
         let frame = Frame {
+            user: String::new(),
+            roles: String::new(),
             title: String::new(),
             tenant: "acme".into(),
             zone: "UTC",

@@ -28,8 +28,7 @@ const DURATION_SAMPLES: usize = 20;
 const ROWS: usize = 6;
 /// Running executions that are checked for workflows whose steps all wait.
 const RUNNING_INSPECTED_MAX: usize = 500;
-/// Number of failures whose last output lines are shown, and number of lines.
-const FAILURES_WITH_OUTPUT: usize = 3;
+/// The last lines of each failure.
 const LINES: usize = 3;
 /// Number of upcoming fires searched for each task's next one.
 const FIRES: usize = 200;
@@ -73,6 +72,8 @@ struct FailedExecution {
     icon: StatusIcon,
     at: DisplayTime,
     reason: String,
+    /// Further ways in which its steps or hosts failed.
+    causes: Vec<String>,
     lines: Vec<Line>,
     may_retry: bool,
 }
@@ -104,10 +105,10 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         .await?;
     let failing: Vec<_> = survey.tasks.iter().filter(|task| task.condition.is_failing).collect();
     let mut failures = Vec::new();
-    for (place, task) in failing.iter().take(ROWS).enumerate() {
+    for task in failing.iter().take(ROWS) {
         match service.task_service().task(caller, task.id).await {
             Err(ServiceError::NoSuchTask) => {}
-            task => failures.push(failure(&visitor, task?, now, place < FAILURES_WITH_OUTPUT).await?),
+            task => failures.push(failure(&visitor, task?, now).await?),
         }
     }
     let upcoming = service.schedule_service().upcoming(caller, FIRES).await?;
@@ -184,18 +185,13 @@ async fn median_duration(visitor: &Visitor, task: TaskId) -> Result<Option<Span>
     let status = Some(Status::Succeeded);
     let query = ExecutionQuery { task, status, ..ExecutionQuery::newest(DURATION_SAMPLES) };
     let rows = visitor.call.service.execution_service().executions(&visitor.caller, &query).await?.items;
-    let taken = rows.iter().filter_map(|row| Some(row.finished_at?.since(row.started_at?)));
+    let taken = rows.iter().filter_map(|row| row.final_duration());
     let mut taken: Vec<Span> = taken.collect();
     taken.sort_unstable();
     Ok(taken.get(taken.len() / 2).copied())
 }
 
-async fn failure(
-    visitor: &Visitor,
-    task: TaskView,
-    now: Timestamp,
-    with_lines: bool,
-) -> Result<FailedExecution, PageError> {
+async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<FailedExecution, PageError> {
     let service = &visitor.call.service;
     let query = ExecutionQuery { task: Some(task.id), ..ExecutionQuery::newest(1) };
     let latest =
@@ -212,11 +208,19 @@ async fn failure(
                 .zone
                 .relative(now, task.last_execution.map_or(task.updated_at, |last| last.finished_at)),
             reason: "It has not succeeded since its last failure.".into(),
+            causes: Vec::new(),
             lines: Vec::new(),
             may_retry: false,
         });
     };
-    let lines = if with_lines { last_lines(visitor, row, LINES).await? } else { Vec::new() };
+    let causes = match row.workflow {
+        Some(_) => service.execution_service().failure_causes(&visitor.caller, row.id).await?,
+        None => Vec::new(),
+    };
+    let first = causes.first().map_or(row, |cause| &cause.rows[0]);
+    let lines = last_lines(visitor, first, LINES).await?;
+    // The run's error names the first failure.
+    let is_news = causes.len() > 1 || causes.iter().any(|cause| cause.rows.len() > 1);
     Ok(FailedExecution {
         path: format!("/executions/{}", row.id),
         has_execution: true,
@@ -224,8 +228,11 @@ async fn failure(
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
         reason: excerpt(visitor.zone.localize(&why(row))),
+        causes: causes.iter().take(LINES).filter(|_| is_news).map(|cause| excerpt(cause.heading())).collect(),
         lines: lines.iter().map(|line| Line::of(line, visitor.zone)).collect(),
-        may_retry: may_operate && !service.monitor_service().is_monitor(&visitor.caller, row.task),
+        may_retry: may_operate
+            && row.calling_run().is_none()
+            && !service.monitor_service().is_monitor(&visitor.caller, row.task),
     })
 }
 
@@ -248,7 +255,7 @@ async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<
             bar: None,
         });
     }
-    let lasted = row.started_at.map(|began| now.since(began));
+    let lasted = row.duration(now);
     let typical = median_duration(visitor, row.task).await?.filter(|typical| typical.0 > 0);
     let text = row.progress.as_ref().map(|progress| format!("{} % {}", progress.percent, progress.message));
     let share = match (&row.progress, lasted, typical) {

@@ -1,6 +1,6 @@
 //! The page of one execution: its output and its history.
 
-mod history;
+pub(crate) mod history;
 pub(crate) mod log;
 mod log_reader;
 mod log_text;
@@ -9,7 +9,9 @@ mod time_bar;
 use askama::Template;
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
+use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::item_label;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency, Service};
 
@@ -24,11 +26,10 @@ use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_d
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::now::why;
 use super::paging::{cut_text, shrunk};
-use super::run_steps::{ItemFilter, RunSteps, step_heading};
 
 /// How much of the parameters and of the result is shown until the user asks for all.
 const VALUE_BYTES_MAX: usize = 4 * 1024;
-const DELETED_TASK: &str = "A deleted task";
+pub(crate) const DELETED_TASK: &str = "A deleted task";
 /// Executions read per batch for the CSV.
 const PAGE: usize = 1_000;
 const CSV_HEAD: &str =
@@ -53,10 +54,9 @@ struct ExecutionPage {
     are_parameters_cut: bool,
     is_result_cut: bool,
     chain: Option<Chain>,
-    /// The steps of its workflow.
-    run_steps: Option<RunSteps>,
-    /// Its name in its workflow, if it is a step.
-    step: Option<String>,
+    heading: String,
+    /// The page and the label of the run whose step it is, or that called it.
+    parent: Option<(String, &'static str)>,
     /// What the buttons call it.
     noun: &'static str,
     has_tests: bool,
@@ -71,28 +71,30 @@ struct ExecutionPage {
 }
 
 impl ExecutionPage {
-    fn shrink(&mut self) -> bool {
-        self.log.shrink() || self.run_steps.as_mut().is_some_and(RunSteps::shrink)
-    }
-
     fn address(&self, query: &str) -> String {
         format!("/executions/{}{query}", self.id)
     }
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
+    let row = visitor
+        .call
+        .service
+        .execution_service()
+        .execution(&visitor.caller, visitor.call.execution()?)
+        .await?;
+    if visitor.call.service.workflow_service().is_workflow(&row) {
+        return super::workflow_run::show(visitor, &row).await;
+    }
     let mut parameters = visitor.call.parameters()?;
     let request = LogRequest::read(&mut parameters);
     let is_full = parameters.flag("full");
     // The history reads its own page number.
     parameters.text("history");
-    let chain_page =
-        parameters.number("chain", 1..=u64::from(u32::MAX)).and_then(|page| usize::try_from(page).ok());
-    let items = ItemFilter::read(&mut parameters);
+    let chain_page = Chain::requested_page(&mut parameters);
     parameters.finish()?;
     let service = &visitor.call.service;
     let caller = &visitor.caller;
-    let row = service.execution_service().execution(caller, visitor.call.execution()?).await?;
     let log = LogView::of(&visitor, &row, &request, format!("/executions/{}", row.id)).await?;
     let task = service.task_service().task(caller, row.task).await.ok();
     let may_operate = service.execution_service().may_control(caller, &row).is_ok();
@@ -108,16 +110,24 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let cut = |text: &mut String| !is_full && cut_text(text, VALUE_BYTES_MAX);
     let expected = expected_end(&visitor, &row).await?;
     let is_open = !row.status.is_final();
-    let run_steps = RunSteps::of(&visitor, &row, &items, may_operate).await?;
-    let step = step_heading(&row);
-    let may_retry_step = step.is_none() || run_steps.as_ref().is_some_and(|run| run.may_retry);
+    // A step is retried with its run, and a called execution with its caller.
+    let is_retried_elsewhere = match row.id.is_step() {
+        true => {
+            let run = service.execution_service().execution(caller, row.run()).await;
+            !run.is_ok_and(|run| has_task && run.status.is_final() && run.calling_run().is_none())
+        }
+        false => row.calling_run().is_some(),
+    };
     let page = ExecutionPage {
-        has_artifacts: row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty())
-            || step.is_none() && run_steps.is_some(),
+        has_artifacts: row.attempts.iter().any(|attempt| !attempt.artifacts.is_empty()),
         awaits_approval: service.workflow_service().awaits_approval(row.id),
         noun: noun(service, &row),
-        run_steps,
-        step,
+        heading: full_name(&visitor, &row)
+            + &row.title().map(|title| format!(" · {title}")).unwrap_or_default(),
+        parent: match row.calling_run() {
+            _ if row.id.is_step() => Some((format!("/executions/{}?select={}", row.run(), row.id), "run")),
+            caller => caller.map(|run| (format!("/executions/{run}"), "calling run")),
+        },
         frame: Frame::new("Executions", name.clone(), &visitor),
         id: row.id.to_string(),
         task: row.task.to_string(),
@@ -141,10 +151,10 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             && !is_open
             && row.status != Status::Succeeded
             && !is_monitor
-            && may_retry_step,
+            && !is_retried_elsewhere,
         needs_force: row.skip_reason().is_some_and(SkipReason::is_condition),
     };
-    Ok(visitor.show(&shrunk(page, ExecutionPage::shrink)))
+    Ok(visitor.show(&shrunk(page, |page| page.log.shrink())))
 }
 
 fn noun(service: &Service, row: &ExecutionRow) -> &'static str {
@@ -157,10 +167,26 @@ fn noun(service: &Service, row: &ExecutionRow) -> &'static str {
     }
 }
 
-/// The name of an execution's task, followed by that of its step.
-fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
+/// The name of a step's execution, such as `test env=dev`.
+pub(crate) fn step_heading(row: &ExecutionRow) -> Option<String> {
+    let name = row.step_name()?;
+    Some(match item_name(row) {
+        Some(host) if name == Definition::HOSTS_STEP && row.bound_host().is_some() => host,
+        Some(item) => format!("{name} {item}"),
+        None => name.to_owned(),
+    })
+}
+
+/// The host or the matrix item of a step's execution.
+pub(crate) fn item_name(row: &ExecutionRow) -> Option<String> {
+    row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label))
+}
+
+/// The name of an execution's task, followed by its number or the name of its step.
+pub(crate) fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
     let task = visitor.call.service.workflow_service().task_name(visitor.caller.tenant(), row.task);
-    let step = step_heading(row).map(|step| format!(" / {step}")).unwrap_or_default();
+    let step = step_heading(row).map(|step| format!(" / {step}"));
+    let step = step.or(row.number.map(|number| format!(" #{number}"))).unwrap_or_default();
     format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
 }
 
@@ -170,11 +196,9 @@ fn indented(json: &str) -> String {
 }
 
 /// The text that follows an execution's status word. It begins with its own space or punctuation.
-fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>) -> String {
+pub(crate) fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>) -> String {
     let service = &visitor.call.service;
-    let lasted = row
-        .started_at
-        .map(|began| format_duration(row.finished_at.unwrap_or_else(|| service.now()).since(began)));
+    let lasted = row.duration(service.now()).map(format_duration);
     let progress =
         row.progress.as_ref().map(|progress| format!(" {} %: {}", progress.percent, progress.message));
     match (row.status, lasted) {
@@ -182,6 +206,7 @@ fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<Timestamp>)
         (Status::Running, _) if let Some(reason) = service.task_service().wait_reason(row.id) => {
             format!(": {reason}")
         }
+        (Status::Running, Some(lasted)) if row.workflow.is_some() => format!(" for {lasted}."),
         (Status::Running, Some(lasted)) => {
             let left = expected_end.map(|end| format_rough_duration(end.since(service.now())));
             let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();

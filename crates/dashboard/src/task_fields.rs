@@ -287,12 +287,12 @@ impl Scope<'_> {
     /// Replaces the action or the trigger, and keeps the fields that both kinds have.
     fn change_kind(&self, section: &Section, target: &mut Value) {
         if section.selector == "action" {
-            ["action", "steps", "approval"].into_iter().for_each(|key| set(target, key, Value::Null));
+            ["action", "steps", "approval", "call"].into_iter().for_each(|key| set(target, key, Value::Null));
         }
         let kind = self.kind(section);
         match kind {
             "workflow" => set(target, "steps", json!({})),
-            "approval" => set(target, "approval", json!({})),
+            "approval" | "call" => set(target, kind, json!({})),
             "shell" => set(target, "action", json!({ "type": "process", "shell": "" })),
             _ => set(target, section.selector, json!({ "type": kind })),
         }
@@ -309,6 +309,7 @@ fn kind_of<'a>(document: &'a Value, selector: &str) -> &'a str {
     match (selector, document[selector]["type"].as_str().unwrap_or_default()) {
         ("action", _) if document["steps"].is_object() => "workflow",
         ("action", _) if document["approval"].is_object() => "approval",
+        ("action", _) if document["call"].is_object() => "call",
         ("action", "process") if document["action"]["program"].is_null() => "shell",
         (_, kind) => kind,
     }
@@ -332,8 +333,8 @@ fn set(target: &mut Value, path: &str, value: Value) {
     if rest.is_empty() {
         *child = value;
     } else {
-        // These two have a meaning even without fields.
-        let may_vanish = value.is_null() && !["hosts", "approval"].contains(&key);
+        // These have a meaning even without fields.
+        let may_vanish = value.is_null() && !["hosts", "approval", "call"].contains(&key);
         set(child, rest, value);
         let is_unset = |value: &Value| value.is_null() || *value == false || *value == json!([]);
         is_emptied = may_vanish && child.as_object().is_some_and(|child| child.values().all(is_unset));

@@ -4,15 +4,17 @@
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::identifier::TaskId;
-use escapement_service::DefinitionVersion;
+use escapement_service::{Caller, Consistency, DefinitionVersion};
 
 use super::differences::{Difference, differences};
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor};
-use super::paging::{LIST_BYTES_MAX, count_within, cut_text, html_bytes, shrunk};
+use super::paging::{LIST_BYTES_MAX, count_within, cut_text, excerpt, html_bytes, shrunk};
 
 /// Versions per page.
 const ROWS: usize = 20;
+/// Versions on the task's page.
+const LATEST: usize = 3;
 /// The HTML of a changed value in the list of versions. A comparison is never cut.
 const VALUE_BYTES_MAX: usize = 2_000;
 const CHANGE_MARKUP_BYTES: usize = 80;
@@ -65,6 +67,37 @@ impl HistoryPage {
         self.older = moved.or(self.older);
         moved.is_some()
     }
+}
+
+/// One of the latest versions, on the task's page.
+pub(crate) struct VersionSummary {
+    pub(crate) version: u32,
+    pub(crate) at: DisplayTime,
+    pub(crate) by: String,
+    /// The names of the changed fields; `None` for the oldest known version.
+    pub(crate) changes: Option<String>,
+}
+
+/// The page of the history says why versions cannot be read, if so.
+pub(crate) async fn latest_versions(visitor: &Visitor, id: TaskId) -> Vec<VersionSummary> {
+    let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+    let found = visitor
+        .call
+        .service
+        .task_service()
+        .definitions(&caller, id, None, LATEST + 1)
+        .await
+        .unwrap_or_default();
+    let summary = |(place, one): (usize, &DefinitionVersion)| VersionSummary {
+        version: one.version,
+        at: visitor.zone.day(one.at),
+        by: one.by.to_string(),
+        changes: found.get(place + 1).map(|before| {
+            let changes = differences(visitor, &before.definition, &one.definition).into_iter();
+            excerpt(changes.map(|change| change.what).collect::<Vec<_>>().join(", "))
+        }),
+    };
+    found.iter().enumerate().take(LATEST).map(summary).collect()
 }
 
 /// One version of the task that the path names.

@@ -1,70 +1,57 @@
-//! The list of a workflow's steps on its task's page.
+//! The graph of a workflow's steps on its task's page.
 
-use escapement_documents::tasks::minimal_steps;
-use serde_json::Value;
+use escapement_domain::workflow::{Plan, PlannedStep, StepWork};
+use escapement_service::TaskView;
 
-/// One step of a definition.
-pub(crate) struct DefinedStep {
-    pub(crate) name: String,
-    /// What it does, and when.
-    pub(crate) summary: String,
+use super::chain::{Chain, ChainStep};
+use super::execution_list::task_name;
+use super::formatting::StatusIcon;
+use super::frame::Visitor;
+
+/// The definition lists the others.
+const STEPS_MAX: usize = 40;
+
+/// `None` unless the task has steps.
+pub(crate) fn graph(visitor: &Visitor, task: &TaskView) -> Option<Chain> {
+    task.definition.action.steps().first()?;
+    let plan = Plan::of(&task.definition);
+    let node = |planned: &PlannedStep| {
+        // A need that another need implies has no line of its own.
+        let is_direct =
+            |need: &usize| !planned.needs.iter().any(|other| plan.steps[*other].ancestors.contains(need));
+        let needs: Vec<usize> = planned.needs.iter().copied().filter(is_direct).collect();
+        let node = ChainStep {
+            page: format!("/tasks/{}#definition", task.id),
+            name: planned.name.to_string(),
+            icon: StatusIcon { shape: "", tone: "", label: "" },
+            status_text: summary(visitor, planned),
+            after: needs.iter().map(|need| &*plan.steps[*need].name).collect::<Vec<_>>().join(" and "),
+            is_here: false,
+            is_reached: !planned.step.is_finally,
+            x: 0,
+            y: 0,
+        };
+        (node, needs)
+    };
+    Some(Chain::lay_out("", plan.steps.iter().take(STEPS_MAX).map(node).collect()))
 }
 
-/// The steps of an action's document, in dependency order; none unless it is a workflow.
-pub(crate) fn rows(action: &Value) -> Vec<DefinedStep> {
-    let row = |(name, step)| DefinedStep { name, summary: super::paging::excerpt(summary(&step)) };
-    minimal_steps(action).into_iter().map(row).collect()
-}
-
-fn summary(step: &Value) -> String {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let action = &step["action"];
-    let mut parts = vec![match action["type"].as_str() {
-        Some("http") => format!("{} {}", text(&action["method"]), text(&action["url"])),
-        Some("process") => action.get("program").map_or_else(|| "Shell command".into(), text),
-        Some("container") => format!("Container {}", text(&action["image"])),
-        Some("queue") => format!("Queue {}", text(&action["queue"])),
-        Some(_) => format!("Built-in {}", text(&action["operation"])),
-        None => step["approval"]
-            .get("role")
-            .map_or_else(|| "Approval".into(), |role| format!("Approval by {}", text(role))),
-    }];
-    if let Some(axes) = step["matrix"].as_object() {
-        parts.push(format!("for each {}", axes.keys().cloned().collect::<Vec<_>>().join(" and ")));
-    }
-    if let Some(needs) = step["needs"].as_array() {
-        let needs = needs.iter().map(text).collect::<Vec<_>>();
-        parts.push(match step["when"].as_str() {
-            Some("failed") => format!("if {} failed", needs.join(" or ")),
-            Some("always") => format!("always after {}", needs.join(" and ")),
-            _ => format!("after {}", needs.join(" and ")),
-        });
-    }
-    let conditions = step["if"].as_object().into_iter().flatten();
-    parts.extend(conditions.map(|(pointer, value)| format!("if {pointer} is {value}")));
-    parts.join(" · ")
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn steps_are_described_in_dependency_order() {
-        let action = json!({ "type": "workflow", "steps": {
-            "test": { "matrix": { "env": ["dev"] }, "action": { "type": "process", "program": "/srv/test" } },
-            "approve": { "needs": ["test"], "if": { "/parameters/go": true }, "approval": { "role": "admin" } },
-            "alert": { "needs": ["test", "approve"], "when": "failed", "action": { "type": "queue", "queue": "q" } },
-        } });
-        let lines: Vec<String> =
-            rows(&action).iter().map(|row| format!("{}: {}", row.name, row.summary)).collect();
-        let expected = [
-            "test: /srv/test · for each env",
-            "approve: Approval by admin · after test · if /parameters/go is true",
-            "alert: Queue q · if test or approve failed",
-        ];
-        assert_eq!(lines, expected);
-    }
+/// The most telling fact about a step.
+fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
+    let step = &planned.step;
+    let text = match &step.work {
+        _ if step.is_finally => "finally".into(),
+        StepWork::Approval(approval) => {
+            approval.role.as_ref().map_or("approval".into(), |role| format!("approval: {role}"))
+        }
+        StepWork::Call(call, _) => format!("calls {}", task_name(visitor, call.task)),
+        StepWork::Action(_) if planned.each_host.is_some() => "on each host".into(),
+        StepWork::Action(_) if let Some(axis) = step.matrix.keys().next() => format!("for each {axis}"),
+        StepWork::Action(_) if let Some(pool) = step.resources.keys().next() => {
+            format!("uses the pool {pool}")
+        }
+        StepWork::Action(_) if !step.condition.is_empty() => "on a condition".into(),
+        StepWork::Action(_) => String::new(),
+    };
+    super::tasks::shortened(&text)
 }

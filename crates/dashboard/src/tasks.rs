@@ -3,22 +3,23 @@
 pub(crate) mod list;
 mod list_query;
 mod marks;
+mod run_grid;
 pub(crate) mod selection;
 
 use actix_web::HttpResponse;
-use actix_web::http::header::CACHE_CONTROL;
+use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION};
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_audit::definition_json;
-use escapement_documents::tasks::{defaults, minimal_fields};
+use escapement_documents::tasks::{defaults, lift_finally, minimal_fields, minimal_steps};
 use escapement_domain::deadline::{Deadline, DeadlineRule};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
-use escapement_formats::json;
+use escapement_formats::{json, yaml};
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::schedules::occurrence_input::pause_terms;
 use escapement_service::tasks::condition::TaskCondition;
@@ -27,20 +28,25 @@ use escapement_service::{TaskState, TaskView};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::execution_list::status_icon;
+use self::run_grid::RunGrid;
+use super::chain::Chain;
+use super::execution_list::{parameter_values, status_icon, task_name, trigger_name};
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::monitor::MonitorSection;
 use super::now::why;
-use super::paging::{count_within, cut_text, excerpt, html_bytes};
+use super::paging::{count_within, cut_text, excerpt, html_bytes, shrunk};
+use super::task_history::{VersionSummary, latest_versions};
 use super::zone::Zone;
 
 /// Executions and upcoming fires on a task's page.
-const EXECUTIONS: usize = 30;
+const EXECUTIONS: usize = run_grid::COLUMNS;
 const FIRES: usize = 5;
-/// The HTML of the definition, of the list of steps and of the labels, each.
+/// The HTML of the definition and of the labels, each.
 const SECTION_BYTES_MAX: usize = 14_000;
-const STEP_MARKUP_BYTES: usize = 90;
+const LINE_MARKUP_BYTES: usize = 70;
+/// The parameters of a listed run.
+const PARAMETERS_SHOWN: usize = 3;
 
 #[derive(Template)]
 #[template(path = "task.html")]
@@ -57,11 +63,17 @@ struct TaskPage {
     /// Each upcoming fire, with a note.
     next: Vec<(DisplayTime, String)>,
     monitor: Option<MonitorSection>,
-    steps: Vec<super::task_steps::DefinedStep>,
+    graph: Option<Chain>,
+    grid: Option<RunGrid>,
+    /// The page, the number and the cause of the last run, if it has failed.
+    failure: Option<(String, String, String)>,
+    version: u32,
+    versions: Vec<VersionSummary>,
     runs: Vec<ExecutionListRow>,
-    definition: String,
+    definition: Value,
+    /// The lines of the definition as YAML, each split after its key.
+    yaml: Vec<(String, String)>,
     is_definition_cut: bool,
-    more_steps: usize,
     more_labels: usize,
     /// A rejected pause, and why it was rejected.
     pause: Pause,
@@ -87,6 +99,10 @@ struct ExecutionListRow {
     id: String,
     icon: StatusIcon,
     at: DisplayTime,
+    number: String,
+    title: String,
+    parameters: Vec<(String, String)>,
+    by: String,
     lasted: String,
     why: String,
 }
@@ -135,34 +151,109 @@ async fn runs(
     Ok(visitor.call.service.execution_service().executions(&visitor.caller, &query).await?.items)
 }
 
+impl ExecutionListRow {
+    fn of(visitor: &Visitor, row: &ExecutionRow) -> Self {
+        let service = &visitor.call.service;
+        let title = row.title().unwrap_or_default();
+        let parameters =
+            parameter_values(row).into_iter().filter(|(_, value)| !title.contains(value.as_str()));
+        Self {
+            id: row.id.to_string(),
+            icon: status_icon(visitor, row),
+            at: visitor.zone.day(row.scheduled_at),
+            number: row.number.map(|number| format!("#{number}")).unwrap_or_default(),
+            title: shortened(title),
+            parameters: parameters.take(PARAMETERS_SHOWN).collect(),
+            by: row.requested_by.as_deref().map_or_else(|| trigger_name(row).into(), shortened),
+            lasted: row.duration(service.now()).map(format_duration).unwrap_or_default(),
+            why: excerpt(
+                visitor
+                    .zone
+                    .localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
+            ),
+        }
+    }
+}
+
+/// Splits a line of YAML after its key, if it has one.
+fn split_key(line: &str) -> (String, String) {
+    let key = line.split_once(": ").map(|(key, _)| key).or(line.strip_suffix(':'));
+    let (key, rest) = line
+        .split_at(key.filter(|key| !key.trim_start_matches([' ', '-']).contains(' ')).map_or(0, str::len));
+    (key.to_owned(), rest.to_owned())
+}
+
 impl TaskPage {
+    /// The definition as people write it, with the names of the tasks that it calls.
+    fn written(&self, visitor: &Visitor) -> String {
+        let mut fields = self.definition.as_object().cloned().unwrap_or_default();
+        let steps = fields.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
+        for called in steps.filter_map(|(_, step)| step.pointer_mut("/call/task")) {
+            if let Some(Ok(id)) = called.as_str().map(str::parse) {
+                *called = task_name(visitor, id).into();
+            }
+        }
+        let order = minimal_steps(&self.definition);
+        lift_finally(&mut fields);
+        let lists = ["steps", "finally"].map(|key| (key, fields.remove(key)));
+        let mut text = yaml::write(&fields.into());
+        // A mapping would put the steps in alphabetical order.
+        for (key, steps) in lists.iter().filter_map(|(key, steps)| Some((key, steps.as_ref()?))) {
+            text.extend([key, ":\n"]);
+            for (name, step) in order.iter().filter_map(|(name, _)| Some((name, steps.get(name)?))) {
+                text.extend(
+                    yaml::write(&serde_json::json!({ name: step }))
+                        .lines()
+                        .flat_map(|line| ["  ", line, "\n"]),
+                );
+            }
+        }
+        text
+    }
+
+    fn shrink(&mut self) -> bool {
+        self.grid.as_mut().is_some_and(RunGrid::shrink)
+            || self.runs.drain(self.runs.len().div_ceil(2)..).count() > 0
+            || self.graph.take().is_some()
+    }
+
     /// Cuts the parts that grow with the definition.
-    fn bounded(mut self) -> Self {
-        self.is_definition_cut = cut_text(&mut self.definition, SECTION_BYTES_MAX);
-        let sizes =
-            self.steps.iter().map(|step| STEP_MARKUP_BYTES + step.name.len() + html_bytes(&step.summary));
-        let steps = count_within(sizes, SECTION_BYTES_MAX);
-        self.more_steps = self.steps.drain(steps..).count();
+    fn bounded(mut self, visitor: &Visitor) -> Self {
+        let mut text = self.written(visitor);
+        self.is_definition_cut = cut_text(&mut text, SECTION_BYTES_MAX);
+        let lines = count_within(
+            text.lines().map(|line| LINE_MARKUP_BYTES + html_bytes(line)),
+            2 * SECTION_BYTES_MAX,
+        );
+        self.is_definition_cut |= lines < text.lines().count();
+        self.yaml = text.lines().take(lines).map(split_key).collect();
         let sizes = self.labels.iter().map(|(label, path)| html_bytes(label) + path.len());
         let labels = count_within(sizes, SECTION_BYTES_MAX);
         self.more_labels = self.labels.drain(labels..).count();
-        self
+        shrunk(self, Self::shrink)
     }
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let requested_time = parameters.text("at").unwrap_or_default();
-    let wants_definition = parameters.flag("definition");
+    let (wants_definition, wants_yaml) = (parameters.flag("definition"), parameters.flag("yaml"));
     parameters.finish()?;
     let page = page(&visitor, requested_time).await?;
     if wants_definition {
         return Ok(HttpResponse::Ok()
             .content_type("application/json")
             .insert_header((CACHE_CONTROL, "no-store"))
-            .body(page.definition));
+            .body(format!("{:#}", page.definition)));
     }
-    Ok(visitor.show(&page.bounded()))
+    if wants_yaml {
+        return Ok(HttpResponse::Ok()
+            .content_type("application/yaml")
+            .insert_header((CONTENT_DISPOSITION, "attachment; filename=\"task.yaml\""))
+            .insert_header((CACHE_CONTROL, "no-store"))
+            .body(page.written(&visitor)));
+    }
+    Ok(visitor.show(&page.bounded(&visitor)))
 }
 
 async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, PageError> {
@@ -171,32 +262,31 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let task = service.task_service().task(&visitor.caller, id).await?;
     let at = visitor.zone.read(&requested_time);
     let explained = service.schedule_service().explain(&visitor.caller, id, at, FIRES).await?;
-    let now = service.now();
     let last = runs(visitor, id, EXECUTIONS).await?;
-    let run = |row: &std::sync::Arc<ExecutionRow>| ExecutionListRow {
-        id: row.id.to_string(),
-        icon: status_icon(visitor, row),
-        at: visitor.zone.day(row.scheduled_at),
-        lasted: row
-            .started_at
-            .map_or_else(String::new, |began| format_duration(row.finished_at.unwrap_or(now).since(began))),
-        why: excerpt(
-            visitor.zone.localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
-        ),
-    };
     let mut definition = definition_json(&task.definition);
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
     conceal_json(&mut definition["action"]);
-    let steps = super::task_steps::rows(&definition["action"]);
     let definition = Value::from(minimal_fields(&definition, &defaults()));
-    // The upcoming fires already show that the task is waiting for its scheduled time.
+    // The schedule and the upcoming fires already show these.
     let waits = explained.waits_for.first().filter(|wait| !["instant", "due"].contains(&wait.reason));
+    let waits = waits.filter(|wait| wait.reason != "trigger" || task.definition.trigger != Trigger::Manual);
     let monitor = service.monitor_service().monitor(&visitor.caller, id).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
     Ok(TaskPage {
         frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
         id: id.to_string(),
-        steps,
+        graph: super::task_steps::graph(visitor, &task),
+        grid: RunGrid::of(visitor, &task, &last).await,
+        failure: last
+            .iter()
+            .find(|row| row.status.is_final() && row.status != Status::Skipped)
+            .filter(|row| row.status.is_failure())
+            .map(|row| {
+                let ExecutionListRow { id, number, why, .. } = ExecutionListRow::of(visitor, row);
+                (id, number, why)
+            }),
+        version: task.version,
+        versions: latest_versions(visitor, id).await,
         icon: icon_of(&task, service.task_service().condition(&visitor.caller, id)),
         state: match task.pause.until.filter(|_| task.state == TaskState::Paused) {
             Some(until) => paused_until(&visitor.zone.day(until), task.pause.reason.as_deref()),
@@ -214,8 +304,9 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         has_timers: matches!(task.definition.trigger, Trigger::Timer { .. }),
         may_create: visitor.may_create(),
         monitor: monitor.map(|view| MonitorSection::of(&view, visitor.zone)),
-        runs: last.iter().map(run).collect(),
-        definition: format!("{definition:#}"),
+        runs: last.iter().map(|row| ExecutionListRow::of(visitor, row)).collect(),
+        definition,
+        yaml: Vec::new(),
         may_start: visitor.caller.may_start_task(&task).is_ok(),
         may_operate: visitor.may_operate(&task),
         may_change: visitor.caller.may_change_task(&task).is_ok(),
@@ -230,7 +321,6 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         description: task.definition.description,
         name: task.definition.name,
         is_definition_cut: false,
-        more_steps: 0,
         more_labels: 0,
         pause: Pause::default(),
         pause_errors: Pause::default(),
@@ -289,7 +379,7 @@ async fn reject_pause(visitor: &Visitor, pause: Pause, problem: Problem) -> Page
             if error.pointer == "/reason" { &mut pause_errors.reason } else { &mut pause_errors.until };
         *field = visitor.zone.localize(&error.detail);
     }
-    Ok(visitor.render_with_status(problem.status, &TaskPage { pause, pause_errors, ..page.bounded() }))
+    Ok(visitor.render_with_status(problem.status, &TaskPage { pause, pause_errors, ..page.bounded(visitor) }))
 }
 
 pub(crate) async fn resume(visitor: Visitor) -> Page {

@@ -220,7 +220,7 @@ fn named(visitor: &Visitor, lane: Lane) -> Lane {
 fn by_task<'r>(rows: &'r [Arc<ExecutionRow>], now: Timestamp) -> Vec<(Lane, Vec<Bar<'r>>)> {
     let mut tasks: BTreeMap<TaskId, Vec<Bar<'r>>> = BTreeMap::new();
     for row in rows.iter().rev() {
-        let lasted = row.started_at.map(|began| row.finished_at.unwrap_or(now).since(began));
+        let lasted = row.duration(now);
         let status = row.status;
         let due = row.scheduled_at;
         let begin = begun(row);

@@ -1,6 +1,6 @@
 //! Captures an attempt's output as lines, up to a size limit.
 //!
-//! Invariant: the lines of one attempt never exceed its limit. Of longer output, the head is written as it
+//! Invariant: the lines of one attempt never exceed its limit, except for a few reports of progress. Of longer output, the head is written as it
 //! arrives and the tail, where errors usually are, when the output ends. A system line between them says how
 //! much was omitted. Excess output is still read, so a program never blocks on a full pipe. Secrets are
 //! masked before anything is split or omitted.
@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
+use escapement_domain::execution::progress;
+use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -24,6 +26,9 @@ const LINE_OVERHEAD_BYTES: usize = 16;
 /// The tail gets the limit divided by this. The next constant caps it, because the tail is held in memory.
 const TAIL_DIVISOR: usize = 4;
 const TAIL_BYTES_MAX: usize = 256 * 1024;
+/// Reports of progress are useless at the end, so some are written although the head is full.
+const LATE_PROGRESS_INTERVAL: Span = Span::seconds(10);
+const LATE_PROGRESS_BYTES_MAX: usize = 64 * 1024;
 
 /// Collects the output of one attempt. Cloning is cheap, and clones share the limit.
 #[derive(Clone)]
@@ -48,6 +53,8 @@ struct Lines {
     /// The number of omitted lines, and their size in bytes.
     omitted: u64,
     omitted_bytes: u64,
+    /// When a report of progress has last bypassed the tail, and the bytes of all that did.
+    progress: (Timestamp, usize),
 }
 
 impl Transcript {
@@ -140,6 +147,15 @@ impl Inner {
         let mut lines = self.lines.lock();
         if lines.tail.is_empty() && lines.head_bytes + cost(&chunk) <= self.bound - end {
             lines.head_bytes += cost(&chunk);
+            self.sink.write(chunk);
+            return;
+        }
+        let (reported_at, reported_bytes) = lines.progress;
+        if progress::parse(&chunk.text).is_some()
+            && chunk.at.since(reported_at) >= LATE_PROGRESS_INTERVAL
+            && reported_bytes + cost(&chunk) <= LATE_PROGRESS_BYTES_MAX
+        {
+            lines.progress = (chunk.at, reported_bytes + cost(&chunk));
             self.sink.write(chunk);
             return;
         }

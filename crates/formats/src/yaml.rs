@@ -3,12 +3,16 @@
 //! A first pass computes what aliases would expand to without expanding them, so an alias bomb is rejected in
 //! time proportional to its text.
 
+mod writing;
+
 use std::collections::HashMap;
 
 use serde::de::Error as _;
 use serde_json::{Number, Value};
 use serde_saphyr::granit_parser::{Event, Parser};
 use serde_saphyr::{Budget, Error, Options, from_multiple_with_options};
+
+pub use self::writing::{difference, write};
 
 /// What aliases may add to a text of any length.
 const EXPANSION_BASE: Size = Size { values: 500_000, bytes: 64 << 20 };

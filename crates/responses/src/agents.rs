@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::OpenEnum;
+use crate::executions::Status;
 
 string_enum! {
     /// The condition of an agent.
@@ -64,6 +65,27 @@ pub struct Agent {
     #[serde(default)]
     #[schema(required = true)]
     pub problems: BTreeMap<String, String>,
+    /// The execution that ended on it last; null for a node.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub last_result: Option<AgentResult>,
+}
+
+/// An execution that has ended on an agent.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct AgentResult {
+    /// The task.
+    #[schema(format = "uuid")]
+    pub task_id: String,
+    /// The execution.
+    #[schema(format = "uuid")]
+    pub execution_id: String,
+    /// Its final status.
+    #[schema(value_type = Status)]
+    pub status: OpenEnum<Status>,
+    /// When it ended.
+    pub finished_at: String,
 }
 
 /// An attempt that an agent holds.
@@ -153,6 +175,12 @@ impl From<AgentView> for Agent {
             joined_at: agent.joined_at.to_string(),
             changed_at: agent.changed_at.to_string(),
             problems: BTreeMap::new(),
+            last_result: agent.last_result.map(|last| AgentResult {
+                task_id: last.task.to_string(),
+                execution_id: last.execution.to_string(),
+                status: Status::from(last.status).into(),
+                finished_at: last.at.to_string(),
+            }),
         }
     }
 }

@@ -30,6 +30,18 @@ pub struct Execution {
     /// The run that the execution belongs to: its own id, unless it follows other executions in their run.
     #[schema(format = "uuid")]
     pub run_id: String,
+    /// Its number among the runs of its task, from 1. Steps and skipped executions have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<u64>,
+    /// Its title, if its task has `title`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// The run whose step has called it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calling_run_id: Option<String>,
+    /// The execution that it has called, if it is such a step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called_execution_id: Option<String>,
     /// Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists.
     #[serde(default)]
     #[schema(required = true)]
@@ -75,6 +87,9 @@ pub struct Execution {
     /// The end time.
     #[schema(required = true)]
     pub finished_at: Option<String>,
+    /// Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
     /// Milliseconds from `scheduled_at` to `fired_at`. The leader's metric `escapement_lateness_seconds`
     /// measures up to the commit instead.
     #[schema(required = true)]
@@ -189,6 +204,8 @@ string_enum! {
         Monitor = "monitor",
         /// The run of its workflow.
         Step = "step",
+        /// A step of another task.
+        Call = "call",
     }
 }
 
@@ -355,6 +372,12 @@ impl Execution {
         self.task_name.as_deref().unwrap_or(&self.task_id)
     }
 
+    /// The task's label with the run's number, such as `release#412`.
+    pub fn run_label(&self) -> String {
+        self.number
+            .map_or_else(|| self.task_label().to_owned(), |number| format!("{}#{number}", self.task_label()))
+    }
+
     /// Converts a stored execution. `open` is its queue state, unless it has ended.
     pub fn of(
         row: &ExecutionRow,
@@ -367,6 +390,11 @@ impl Execution {
             task_id: row.task.to_string(),
             task_name,
             run_id: row.run().to_string(),
+            number: row.number.map(u64::from),
+            title: row.title().map(str::to_owned),
+            calling_run_id: row.calling_run().map(|run| run.to_string()),
+            called_execution_id: row.callee().map(|callee| callee.to_string()),
+            duration_ms: row.final_duration().map(|duration| duration.0),
             is_workflow: row.workflow.is_some() || open.as_ref().is_some_and(|open| open.is_workflow),
             step: row.step_name().map(str::to_owned),
             round: match row.occurrence {

@@ -1,5 +1,7 @@
 //! Response types for hooks and their deliveries.
 
+use std::collections::BTreeMap;
+
 use escapement_domain::words::Words as _;
 use escapement_service::hooks::{DeliveryOutcome, HookView};
 use serde::{Deserialize, Serialize};
@@ -15,7 +17,7 @@ pub struct Hook {
     /// The URL for the sender. It is a credential, so it is null unless the caller may change hooks.
     #[schema(required = true)]
     pub url: Option<String>,
-    /// How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` or `none`.
+    /// How the sender is authenticated: `github`, `gitlab`, `bitbucket`, `slack`, `stripe`, `standard` or `none`.
     pub verify: String,
     /// `***`, or the reference `{{secrets.NAME}}`; null for `none`.
     #[schema(required = true)]
@@ -24,6 +26,12 @@ pub struct Hook {
     pub event: String,
     /// The sender's event types that are published; all if empty.
     pub types: Vec<String>,
+    /// A JSON Pointer to the field of the body that names the person who caused a delivery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender: Option<String>,
+    /// The subjects of those names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub subjects: BTreeMap<String, String>,
     /// Why the hook cannot accept deliveries; null if it can.
     #[schema(required = true)]
     pub problem: Option<String>,
@@ -52,6 +60,8 @@ impl Hook {
             secret,
             event: stored.hook.event,
             types: stored.hook.types,
+            sender: stored.hook.sender,
+            subjects: stored.hook.subjects,
             problem,
             deliveries: stored.deliveries,
             last_delivery_at: stored.last_delivery_at.map(|at| at.to_string()),
@@ -111,6 +121,7 @@ impl From<DeliveryOutcome> for HookDelivery {
                 "this delivery id was already published".into(),
                 Some(event.to_string()),
             ),
+            DeliveryOutcome::Challenge(_) => unpublished("ignored", "the hook works".into(), None),
             DeliveryOutcome::Ignored { reason } => unpublished("ignored", reason, None),
         }
     }

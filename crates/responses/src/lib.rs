@@ -14,6 +14,7 @@ pub mod agents;
 pub mod alerts;
 pub mod artifacts;
 pub mod audit;
+pub mod causes;
 pub mod cluster;
 pub mod executions;
 pub mod hooks;

@@ -98,6 +98,8 @@ pub struct TriggerFields {
     pub tasks: Vec<String>,
     /// The required outcome of the preceding tasks.
     pub condition: String,
+    /// The schedules of a task that has several.
+    pub schedules: Vec<TriggerFields>,
 }
 
 /// The fields of a calendar's definition.

@@ -1,4 +1,4 @@
-//! Authenticates inbound webhooks as GitHub, GitLab, Stripe and Standard Webhooks specify.
+//! Authenticates inbound webhooks as GitHub, GitLab, Bitbucket, Slack, Stripe and Standard Webhooks specify.
 //!
 //! Invariant: secrets and signatures are compared in constant time, and errors contain neither.
 
@@ -111,7 +111,9 @@ impl<'a> WebhookRequest<'a> {
     /// [`WebhookError`].
     pub fn verify(self, verify: Verification, secret: &str, now: Timestamp) -> Result<(), WebhookError> {
         match verify {
-            Verification::Github => self.verify_github(secret),
+            Verification::Github => self.verify_hub("X-Hub-Signature-256", secret),
+            Verification::Bitbucket(_) => self.verify_hub("X-Hub-Signature", secret),
+            Verification::Slack(_) => self.verify_slack(secret, now),
             Verification::Gitlab if !is_standard(verify, secret) => self.verify_gitlab_token(secret),
             Verification::Gitlab | Verification::Standard => self.verify_standard(secret, now),
             Verification::Stripe => self.verify_stripe(secret, now),
@@ -123,12 +125,29 @@ impl<'a> WebhookRequest<'a> {
         self.header(name).ok_or(WebhookError::Header(name))
     }
 
-    fn verify_github(self, secret: &str) -> Result<(), WebhookError> {
-        const HEADER: &str = "X-Hub-Signature-256";
-        let signature = self.required(HEADER)?.strip_prefix("sha256=").and_then(from_hex);
-        let signature = signature.ok_or(WebhookError::Header(HEADER))?;
-        hmac::verify(&hmac_key(secret.as_bytes()), self.body, &signature)
-            .map_err(|_| WebhookError::Mismatch(HEADER))
+    fn verify_hub(self, header: &'static str, secret: &str) -> Result<(), WebhookError> {
+        self.verify_hex(header, "sha256=", secret, self.body)
+    }
+
+    fn verify_slack(self, secret: &str, now: Timestamp) -> Result<(), WebhookError> {
+        const TIMESTAMP: &str = "X-Slack-Request-Timestamp";
+        let timestamp = self.required(TIMESTAMP)?;
+        check_timestamp(TIMESTAMP, timestamp, now)?;
+        let message = [b"v0:", timestamp.as_bytes(), b":", self.body].concat();
+        self.verify_hex("X-Slack-Signature", "v0=", secret, &message)
+    }
+
+    fn verify_hex(
+        self,
+        header: &'static str,
+        prefix: &str,
+        secret: &str,
+        message: &[u8],
+    ) -> Result<(), WebhookError> {
+        let signature = self.required(header)?.strip_prefix(prefix).and_then(from_hex);
+        let signature = signature.ok_or(WebhookError::Header(header))?;
+        hmac::verify(&hmac_key(secret.as_bytes()), message, &signature)
+            .map_err(|_| WebhookError::Mismatch(header))
     }
 
     fn verify_gitlab_token(self, secret: &str) -> Result<(), WebhookError> {
@@ -185,6 +204,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use escapement_domain::codec::Since;
     use escapement_domain::record::Hash;
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
 
@@ -222,6 +242,35 @@ mod tests {
         for malformed in ["", &good[7..], &good[..70], "sha256=ü"] {
             assert_eq!(github(secret, malformed), Err(WebhookError::Header(name)));
         }
+    }
+
+    #[test]
+    fn the_example_in_the_bitbucket_documentation_is_accepted() {
+        let headers =
+            [("X-Hub-Signature", "sha256=a4771c39fbe90f317c7824e83ddef3caae9cb3d976c214ace1f2937e133263c9")];
+        let bitbucket = |body| {
+            WebhookRequest { headers: &headers, body }.verify(
+                Verification::Bitbucket(Since),
+                "It's a Secret to Everybody",
+                NOW,
+            )
+        };
+        assert_eq!(
+            [bitbucket(b"Hello World!"), bitbucket(b"Hello")],
+            [Ok(()), Err(WebhookError::Mismatch("X-Hub-Signature"))]
+        );
+    }
+
+    #[test]
+    fn slack_signs_a_recent_timestamp() {
+        let slack = |sent: &str, signed: &str| {
+            let signature = format!("v0={}", sign("key", &format!("v0:{signed}:")));
+            let headers = [("X-Slack-Request-Timestamp", sent), ("X-Slack-Signature", &signature)];
+            verify(Verification::Slack(Since), "key", &headers)
+        };
+        assert_eq!(slack("1700000000", "1700000000"), Ok(()));
+        assert_eq!(slack("1700000000", "1600000000"), Err(WebhookError::Mismatch("X-Slack-Signature")));
+        assert_eq!(slack("1600000000", "1600000000"), Err(WebhookError::Timestamp));
     }
 
     #[test]

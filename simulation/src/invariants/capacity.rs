@@ -1,7 +1,7 @@
 //! Admission control holds. Pools, limits and a task's `max_concurrent` are never exceeded, and a paused
 //! queue grants nothing. An open breaker allows no calls, and a half-open one allows one at a time. A breaker
 //! opens exactly when its target reaches the failure threshold, and then follows the outcome of its probe.
-//! The run of a workflow holds its claims from its first step to its last.
+//! The run of a workflow holds its claims from its first step to its last, and shares its pools with its calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +26,8 @@ struct Claimant {
     task: TaskId,
     queue: Option<Arc<str>>,
     claims: Option<Arc<Claims>>,
+    /// The run that called it.
+    caller: Option<ExecutionId>,
 }
 
 impl Claimant {
@@ -131,13 +133,24 @@ impl CapacityModel {
         let tenant = record.header.tenant;
         let opened = self.rules.follow(&record.event);
         match &record.event {
-            Event::TaskScheduled { task, execution, .. } | Event::TaskReopened { task, execution, .. } => {
+            Event::TaskScheduled { task, execution, binding, .. }
+            | Event::TaskReopened { task, execution, binding, .. } => {
                 let Some(rules) = opened else { return };
                 let queue = match &rules.requirement {
                     Requirement::Queue(queue) => Some(queue.clone()),
                     _ => None,
                 };
-                let claimant = Claimant { tenant, task: *task, queue, claims: rules.claims.clone() };
+                let caller = binding.as_ref().and_then(|binding| Some(binding.caller.as_ref()?.run));
+                let mut claimant =
+                    Claimant { tenant, task: *task, queue, claims: rules.claims.clone(), caller };
+                let holder = |run: Option<ExecutionId>| self.running.get(&run?);
+                for holder in std::iter::successors(holder(caller), |run| holder(run.caller)) {
+                    for (pool, share) in
+                        claimant.claims.iter_mut().flat_map(|claims| &mut Arc::make_mut(claims).resources)
+                    {
+                        *share = share.saturating_sub(holder.share_of(&ConcurrencyLimit::Pool(pool.clone())));
+                    }
+                }
                 self.open.insert(*execution, claimant);
             }
             Event::Placement(placement) => {
@@ -240,7 +253,7 @@ impl CapacityModel {
     }
 
     fn check_grant(&mut self, execution: ExecutionId, claimant: &Claimant) {
-        let Claimant { tenant, task, queue, claims } = claimant;
+        let Claimant { tenant, task, queue, claims, .. } = claimant;
         for ((_, gate), capacity) in self.limits.iter().filter(|((owner, _), _)| owner == tenant) {
             let of_tenant = self.running.values().filter(|other| other.tenant == *tenant);
             let held: u32 = of_tenant.map(|other| other.share_of(gate)).sum();

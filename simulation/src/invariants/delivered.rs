@@ -126,7 +126,10 @@ fn follow(tasks: &mut BTreeMap<(TenantId, TaskId), Listener>, record: &Record) {
                 Event::TaskScheduled { occurrence, .. }
                     if !matches!(
                         occurrence,
-                        Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Step { .. }
+                        Occurrence::Manual(_)
+                            | Occurrence::Backfill { .. }
+                            | Occurrence::Step { .. }
+                            | Occurrence::Called { .. }
                     ) =>
                 {
                     listener.runs += 1;

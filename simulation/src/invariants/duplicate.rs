@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
-use escapement_domain::execution::state::Occurrence;
+use escapement_domain::execution::state::{Holder, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Delivery;
@@ -123,13 +123,17 @@ impl ExecutionModel {
         let is_granted = before == Stage::Granted;
         // A held step of a workflow, such as an approval, ends without a worker.
         let may_end = is_granted || before == Stage::Held && execution.is_step();
+        // A step that calls a task never waits in the queue.
+        let is_call = before == Stage::Held
+            && execution.is_step()
+            && matches!(record.event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. });
         let (next, is_legal) = match &record.event {
             Event::TaskReleased { .. } => (Stage::Queued, before == Stage::Held),
             Event::TaskStarted { holder, .. } if holder.lent().is_some() => {
                 (Stage::Granted, before == Stage::Lent)
             }
             Event::TaskLost { .. } if before == Stage::Lent => (Stage::Ended { succeeded: false }, true),
-            Event::TaskStarted { .. } => (Stage::Granted, before == Stage::Queued),
+            Event::TaskStarted { .. } => (Stage::Granted, before == Stage::Queued || is_call),
             Event::TaskRetry { .. } => (Stage::Retrying, is_granted),
             Event::Agent(AgentEvent::Deferred { .. }, _) => (Stage::Retrying, before == Stage::Queued),
             Event::TaskRequeued { cause: RequeueCause::RetryDue, .. } => {

@@ -214,6 +214,7 @@ impl ReasonChecker {
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }
             | SkipReason::NotApproved { .. }
+            | SkipReason::RunOutcome { .. }
             | SkipReason::RunStopped { .. }
             | SkipReason::FailureLimit { .. } => false,
             SkipReason::HostUnavailable { .. } => {
@@ -259,6 +260,11 @@ fn check_hold(
 ) -> Result<(), String> {
     if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. }) {
         return ensure(!held, || "holds the execution of a backfill or timer".into());
+    }
+    if matches!(occurrence, Occurrence::Called { .. }) {
+        // It need not wait, because a rival may need its caller's pool.
+        let may_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();
+        return ensure(may_wait || !held, || "holds a call for no reason".into());
     }
     if has_independent_hosts(&task.definition) {
         // The invariant *independent* judges it.

@@ -70,6 +70,7 @@ fn of_step(workflow: &Definition, step: &Step) -> Rules {
             claims: None,
             ..Rules::of(workflow)
         },
+        StepWork::Call(..) => Rules { execution_timeout: None, claims: None, ..Rules::of(workflow) },
         StepWork::Action(action) => Rules::of(&Definition {
             retry: step.retry.unwrap_or(workflow.retry),
             max_losses: if step.retry.is_some() { step.max_losses } else { workflow.max_losses },

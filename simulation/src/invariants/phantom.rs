@@ -100,12 +100,17 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
     found
 }
 
-/// Only manual starts, backfills, steps of open workflows and occurrences that were lent earlier may run while a task
+/// Only manual starts, backfills, calls, steps of open workflows and occurrences that were lent earlier may run while a task
 /// is paused or has reached `max_runs`.
 fn fired_in_a_pause(models: &TaskModels, record: &Record) -> Option<String> {
     let Event::TaskScheduled { task, occurrence, .. } = &record.event else { return None };
-    let is_exempt =
-        matches!(occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. } | Occurrence::Step { .. });
+    let is_exempt = matches!(
+        occurrence,
+        Occurrence::Manual(_)
+            | Occurrence::Backfill { .. }
+            | Occurrence::Step { .. }
+            | Occurrence::Called { .. }
+    );
     let model = models.of(record).filter(|_| !is_exempt && record.event.lent().is_none())?;
     (model.paused || model.is_exhausted()).then(|| {
         let paused = model.paused;

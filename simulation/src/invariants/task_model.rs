@@ -161,6 +161,7 @@ impl TaskModel {
                 let backfill = matches!(occurrence, Occurrence::Backfill { .. });
                 // The cluster learns of a lent start when it can no longer prevent it.
                 let alone = !backfill
+                    && (*held || !matches!(occurrence, Occurrence::Called { .. }))
                     && event.timer().is_none()
                     && event.lent().is_none()
                     && !has_independent_hosts(&self.definition)
@@ -179,7 +180,7 @@ impl TaskModel {
                 if let Occurrence::Moved(at) = occurrence {
                     self.ran.insert(*at);
                 }
-                if !backfill && !matches!(occurrence, Occurrence::Manual(_)) {
+                if !backfill && !matches!(occurrence, Occurrence::Manual(_) | Occurrence::Called { .. }) {
                     self.runs += 1;
                     self.drop_moves_if_exhausted();
                 }

@@ -18,12 +18,12 @@ use super::clients::{TENANTS, caller};
 use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
 use crate::rng::SimRng;
-use crate::workflows::{STEP_POOL, STEPS_MAX, draw, release, step_name};
+use crate::workflows::{FixedTask, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, step_name};
 
 /// Their tenant, which has no other clients in this profile.
 const TENANT: &str = TENANTS[2];
-/// The number of workflows. The first is the fixed release, which is never changed.
-const TASKS: usize = 5;
+/// The number of random workflows.
+const RANDOM_TASKS: usize = 4;
 /// The mean pause between two requests of a client, in ms.
 const PAUSE_MS: u64 = 200;
 /// How long a quota stays, in ms.
@@ -33,7 +33,7 @@ const RECENT_RECORDS: usize = 300;
 
 /// Runs the operator until the world heals.
 pub(super) async fn operate(world: Rc<World>) {
-    for (pool, capacity) in [(POOL, 2), (STEP_POOL, 2)] {
+    for (pool, capacity) in [(POOL, 2), (STEP_POOL, 2), (LOCK_POOL, 1)] {
         let put =
             ClientRequest::Hold(AdmissionChange::PutGate(ConcurrencyLimit::Pool(pool.into()), capacity));
         while world.healed().is_none()
@@ -94,30 +94,34 @@ async fn perform(world: &Rc<World>, request: ClientRequest) -> OperationOutcome 
 
 impl World {
     fn random_workflow_request(&self, rng: &mut SimRng, tasks: &[TaskId]) -> ClientRequest {
-        let Some((fixed, others)) = tasks.split_first() else {
-            return ClientRequest::Create(vec![release()]);
+        let Some((fixed, others)) = tasks.split_at_checked(FixedTask::ALL.len()) else {
+            return ClientRequest::Create(vec![FixedTask::ALL[tasks.len()].definition(tasks)]);
         };
-        if tasks.len() < TASKS {
-            return ClientRequest::Create(vec![draw(rng, others)]);
+        let callable = &fixed[..=FixedTask::Procedure as usize];
+        if others.len() < RANDOM_TASKS {
+            return ClientRequest::Create(vec![draw(rng, others, callable)]);
         }
         let task = rng.pick(others);
-        let request = match rng.below(40) {
+        let request = match rng.below(48) {
             0..=7 => None,
             8..=15 => Some(ClientRequest::Run(task)),
-            16 | 17 => Some(ClientRequest::Update(task, Box::new(draw(rng, others)))),
+            16 | 17 => Some(ClientRequest::Update(task, Box::new(draw(rng, others, callable)))),
             18 => Some(ClientRequest::Delete(task)),
             19 | 20 => self.random_open(rng, |open| open.rules.is_workflow()).map(ClientRequest::CancelRun),
             21 | 22 => self.random_open(rng, |open| open.rules.is_workflow()).map(ClientRequest::Cancel),
             23 | 24 => self.random_open(rng, |open| open.id.is_step()).map(ClientRequest::Cancel),
             25..=27 => self.random_ended(rng, true, false).map(ClientRequest::Retry),
             28 => self.random_ended(rng, false, false).map(ClientRequest::Retry),
+            40..=43 => Some(ClientRequest::Run(fixed[FixedTask::Pipeline as usize])),
+            44 => Some(ClientRequest::Run(rng.pick(callable))),
+            45..=47 => self.random_open(rng, |open| open.callee().is_some()).map(ClientRequest::Cancel),
             some => {
                 let from = (some < 33).then(|| step_name(rng.index(STEPS_MAX - 2)));
                 let run = self.random_ended(rng, false, from.is_some());
                 run.map(|run| ClientRequest::Workflow(WorkflowChange::Retry(run, from)))
             }
         };
-        request.unwrap_or(ClientRequest::Run(*fixed))
+        request.unwrap_or(ClientRequest::Run(fixed[FixedTask::Release as usize]))
     }
 
     fn random_open(&self, rng: &mut SimRng, is_wanted: impl Fn(&Execution) -> bool) -> Option<ExecutionId> {

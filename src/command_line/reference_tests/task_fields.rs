@@ -30,6 +30,8 @@ fn minimal(name: &str) -> Value {
         "once" => json!({ "type": name, "at": "2100-01-01T00:00:00Z" }),
         "event" => json!({ "type": name, "name": "built" }),
         "after" => json!({ "type": name, "tasks": [TaskId(1).to_string()] }),
+        "schedules" => json!({ "type": name, "schedules": [minimal("cron")] }),
+        "call" => json!({ "task": TaskId(1).to_string() }),
         "manual" | "timer" => json!({ "type": name }),
         "per_key" => json!({ "parameter": "customer", "max_concurrent": 1, "rate": "1/s" }),
         "http" => json!({ "type": name, "url": "https://runner.example/" }),
@@ -115,6 +117,9 @@ impl<'a> Section<'a> {
     fn task_with(&self, field: &str, value: Option<Value>) -> Value {
         let mut task = self.task.clone();
         let object = task.pointer_mut(&self.pointer).and_then(Value::as_object_mut).expect("an object");
+        if field == "call" {
+            object.remove("approval");
+        }
         match value {
             Some(value) => object.insert(field.into(), value),
             None => object.remove(field),
@@ -130,8 +135,8 @@ impl<'a> Section<'a> {
         {
             return ("required".into(), text.into());
         }
-        // A step needs one of the two.
-        if self.pointer == STEP && ["action", "approval"].contains(&field) {
+        // A step needs one of the three.
+        if self.pointer == STEP && ["action", "approval", "call"].contains(&field) {
             return ("none".into(), text.into());
         }
         let task = with_defaults(&self.task_with(field, None));

@@ -9,6 +9,7 @@ use super::loan::{LoanEvent, LoanRequest};
 use super::{AgentId, AgentReport, JoinToken, Labels};
 use crate::codec::Since;
 use crate::command::AttemptResult;
+use crate::execution::progress::AttemptProgress;
 use crate::identifier::{ExecutionId, NodeId, TaskId};
 use crate::record::Hash;
 use crate::timestamp::Timestamp;
@@ -94,6 +95,8 @@ pub enum AgentRequest {
     Loan(LoanRequest),
     /// Concerns the instances of an agent.
     Instance(InstanceRequest, Since<23>),
+    /// Records the progress that a node has read in the output of attempts, wherever they run.
+    Progress(Vec<AttemptProgress>, Since<23>),
 }
 
 /// News about one attempt, from the node that its agent is connected to.

@@ -20,7 +20,8 @@ pub use messages::{AgentEnd, AgentEvent, AgentRejection, AgentRequest, AttemptUp
 
 use crate::codec::Since;
 use crate::command::WorkerCapabilities;
-use crate::identifier::{ExecutionId, NodeId, TenantId};
+use crate::execution::state::Status;
+use crate::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use crate::record::Hash;
 use crate::timestamp::{Span, Timestamp};
 
@@ -80,6 +81,23 @@ pub struct Agent {
     pub is_revoked: bool,
     /// Its attempts.
     pub held: BTreeMap<ExecutionId, HeldAttempt>,
+    /// The execution that ended on it last. A node has none, because it serves every tenant.
+    #[serde(with = "Since::<23>")]
+    pub last_result: Option<AgentResult>,
+}
+
+/// An execution that has ended on an agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AgentResult {
+    /// Its task.
+    pub task: TaskId,
+    /// The execution.
+    pub execution: ExecutionId,
+    /// Its final status.
+    pub status: Status,
+    /// When it ended.
+    pub at: Timestamp,
 }
 
 impl Agent {

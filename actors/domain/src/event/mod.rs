@@ -114,6 +114,9 @@ pub enum Event {
         /// Its parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
         binding: Option<Arc<Binding>>,
+        /// Counts the runs of its task, from 1. It is set when the event is recorded, and is 0 for a step.
+        #[serde(with = "Since::<23>")]
+        number: u64,
     },
     /// An occurrence was not run, for a reason.
     TaskSkipped {
@@ -502,6 +505,9 @@ pub enum Event {
         name: Arc<str>,
         /// The payload as JSON text.
         payload: Sealed,
+        /// The subject on whose behalf a hook published it.
+        #[serde(with = "Since::<23>")]
+        sender: Option<Arc<str>>,
     },
     /// An event was matched against more of its listening tasks.
     EventHandedOut(Distribution),

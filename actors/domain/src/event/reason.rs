@@ -113,6 +113,13 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<20>,
     },
+    /// It is a `finally` step for the other outcome of its run.
+    RunOutcome {
+        /// Whether the other steps have succeeded.
+        has_succeeded: bool,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl SkipReason {
@@ -125,6 +132,7 @@ impl SkipReason {
                 | Self::NoneFailed
                 | Self::NeedUnsuccessful { .. }
                 | Self::ValuesDiffer { .. }
+                | Self::RunOutcome { .. }
         )
     }
 
@@ -156,7 +164,8 @@ impl SkipReason {
             Self::Unsuccessful { .. }
             | Self::NoneFailed
             | Self::NeedUnsuccessful { .. }
-            | Self::ValuesDiffer { .. } => "condition",
+            | Self::ValuesDiffer { .. }
+            | Self::RunOutcome { .. } => "condition",
             Self::NotApproved { .. } => "not_approved",
             Self::RunStopped { .. } => "run_stopped",
             Self::HostUnavailable { .. } => "host_unavailable",
@@ -181,6 +190,8 @@ impl SkipReason {
             }
             Self::NotApproved { step, .. } => return format!("the approval `{step}` was not granted").into(),
             Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
+            Self::RunOutcome { has_succeeded: true, .. } => "the run has succeeded (when: failed)",
+            Self::RunOutcome { .. } => "the run has not succeeded (when: succeeded)",
             Self::RunStopped { .. } => "its run was cancelled or timed out",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: skip)",
             Self::FailureLimit { .. } => "too many other hosts had failed (stop_after_failures)",
@@ -245,6 +256,11 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<20>,
     },
+    /// It is a step, and the execution that it called has failed.
+    CalleeFailed {
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl GiveUpCause {
@@ -259,6 +275,7 @@ impl GiveUpCause {
             Self::QueueTimeout | Self::NoPing { .. } => "queue_timeout",
             Self::OutcomeUnknown => "outcome_unknown",
             Self::StepFailed { .. } => "step_failed",
+            Self::CalleeFailed { .. } => "call_failed",
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::HostWait { .. } => "host_wait",
             Self::Rejected { .. } => "rejected",
@@ -274,6 +291,7 @@ impl GiveUpCause {
             Self::NotRetried => "the task does not retry failures of this class (retry.retry_on)",
             Self::ExecutionTimeout => "it did not finish within its time limit (execution_timeout)",
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
+            Self::CalleeFailed { .. } => "the called task failed",
             Self::StepFailed { .. } => "a step of the workflow failed",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: fail)",
             Self::HostWait { .. } => "its host was offline, drained or busy for too long (hosts.wait)",

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::loan::Lent;
 use crate::codec::Since;
+use crate::identifier::ExecutionId;
 use crate::limits::SMALL_VALUE_BYTES_MAX;
 use crate::task::sealed::Sealed;
 use crate::timer::TimerOrigin;
@@ -38,6 +39,25 @@ pub struct Binding {
     /// Whether it is in its task's [backlog](crate::replica::backlog).
     #[serde(with = "Since::<23>")]
     pub is_backlog: bool,
+    /// The title of its run.
+    #[serde(with = "Since::<23>")]
+    pub title: Option<Arc<str>>,
+    /// The step that has called it.
+    #[serde(with = "Since::<23>")]
+    pub caller: Option<Box<Caller>>,
+    /// For a step that calls a task: the execution that it waits for.
+    #[serde(with = "Since::<23>")]
+    pub callee: Option<Box<ExecutionId>>,
+}
+
+/// The step that waits for a called execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Caller {
+    /// Its run.
+    pub run: ExecutionId,
+    /// Its execution.
+    pub step: ExecutionId,
 }
 
 impl Binding {

@@ -7,6 +7,7 @@ pub mod artifact;
 pub mod binding;
 pub mod decide;
 pub mod failure;
+pub mod progress;
 pub mod retry;
 pub mod state;
 pub mod usage;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::Binding;
+use super::binding::{Binding, Caller};
 use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
@@ -141,6 +141,13 @@ pub enum Occurrence {
         /// The format version that added this variant.
         since: Since<21>,
     },
+    /// A call by a step of a workflow.
+    Called {
+        /// The execution of the step that called it first. A retry of that step has another.
+        step: ExecutionId,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl Occurrence {
@@ -247,6 +254,18 @@ impl Execution {
         self.binding.as_ref()?.host.as_ref()
     }
 
+    /// The step that has called it.
+    #[must_use]
+    pub fn caller(&self) -> Option<&Caller> {
+        self.binding.as_ref()?.caller.as_deref()
+    }
+
+    /// The execution that it calls, if it is such a step.
+    #[must_use]
+    pub fn callee(&self) -> Option<ExecutionId> {
+        self.binding.as_ref()?.callee.as_deref().copied()
+    }
+
     /// The time that its action sets between SIGTERM and SIGKILL. It decodes the definition.
     #[must_use]
     pub fn kill_grace(&self) -> Span {
@@ -292,7 +311,7 @@ pub enum Stage {
         /// That time.
         until: Timestamp,
     },
-    /// It is a workflow whose steps run. No worker holds it, and no token can end it.
+    /// It is a workflow whose steps run, or a step whose call runs. No worker holds it, and no token can end it.
     RunningSteps {
         /// The format version that added this variant.
         since: Since<19>,
@@ -428,5 +447,15 @@ pub enum CancelCause {
     FailureLimit {
         /// The format version that added this variant.
         since: Since<20>,
+    },
+    /// The step that called it was cancelled.
+    CallerStopped {
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// It is a step, and the execution that it called was cancelled.
+    CalleeCancelled {
+        /// The format version that added this variant.
+        since: Since<23>,
     },
 }

@@ -177,8 +177,11 @@ impl<'a> ApplyContext<'a> {
         let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
         let slot = event.task().map(|task| self.slot_of(tenant, task, likely_slot(&event, open)));
         let task = slot.flatten().and_then(|slot| self.replica.tasks.get(slot));
-        if let Some(task) = task.filter(|task| task.rules.has_parameters || task.rules.is_workflow()) {
-            self.charge(self.replica.bind_parameters(task, self.client, &mut event));
+        if let Some(task) = task {
+            self.replica.number_run(task, &mut event);
+            if task.rules.has_parameters || task.rules.has_title || task.rules.is_workflow() {
+                self.charge(self.replica.bind_parameters(task, self.client, &mut event));
+            }
         }
         let stream = slot.map(|_| {
             let stream = task.map(|task| task.stream).unwrap_or_default();
@@ -290,7 +293,10 @@ impl<'a> ApplyContext<'a> {
     /// execution.
     fn correlation_of(&self, event: &Event, open: Option<&Arc<Execution>>) -> Arc<str> {
         let backfill = match event {
-            Event::TaskScheduled { occurrence: Occurrence::Step { run, .. }, .. }
+            Event::TaskScheduled {
+                occurrence: Occurrence::Step { run, .. } | Occurrence::Called { step: run, .. },
+                ..
+            }
             | Event::TaskSkipped { occurrence: Occurrence::Step { run, .. }, .. } => {
                 return self.replica.executions.get(run).map(|whole| whole.correlation()).unwrap_or_default();
             }

@@ -147,6 +147,7 @@ impl ApplyContext<'_> {
                 next,
                 held: false,
                 binding,
+                number: 0,
             }
         });
         self.record_start(self.tenant, is_metered, events);

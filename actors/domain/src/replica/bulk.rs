@@ -56,10 +56,12 @@ impl Replica {
         self.pending_tasks(tenant).filter(|task| predicate(&task.rules)).count() as u64
     }
 
-    /// The tasks of a tenant's committed bulks that are yet to be created and will run after a task.
+    /// The tasks of a tenant's committed bulks that are yet to be created and will run after a task or call it.
     pub(super) fn pending_successors(&self, tenant: TenantId, task: TaskId) -> impl Iterator<Item = TaskId> {
-        let follows =
-            move |new: &&NewTask| new.rules.after.as_ref().is_some_and(|after| after.tasks.contains(&task));
+        let follows = move |new: &&NewTask| {
+            new.rules.calls.contains(&task)
+                || new.rules.after.as_ref().is_some_and(|after| after.tasks.contains(&task))
+        };
         self.pending_tasks(tenant).filter(follows).map(|new| new.task)
     }
 

@@ -42,6 +42,7 @@ impl Replica {
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
             | Occurrence::Timer { .. }
+            | Occurrence::Called { .. }
             | Occurrence::Step { .. }
             | Occurrence::Moved(_)
             | Occurrence::Backfill { .. } => None,

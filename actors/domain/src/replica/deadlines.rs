@@ -318,6 +318,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::NeedUnsuccessful { .. }
         | SkipReason::ValuesDiffer { .. }
         | SkipReason::NotApproved { .. }
+        | SkipReason::RunOutcome { .. }
         | SkipReason::RunStopped { .. } => true,
         // The response to a manual start already reports the skip.
         SkipReason::Overlap

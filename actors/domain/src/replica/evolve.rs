@@ -182,6 +182,8 @@ impl Replica {
                 self.listeners.add(task);
                 let (key, rules) = ((tenant, task.id), task.rules.clone());
                 self.unregister_rules(tenant, &former);
+                self.callers.remove(key, &former);
+                self.callers.add(key, &rules);
                 self.index_offline(key, &former, false);
                 self.index_offline(key, &rules, true);
             }
@@ -203,6 +205,7 @@ impl Replica {
     pub(super) fn insert_unsearchable_task(&mut self, task: Task) {
         self.chains.link(task.tenant, task.id, task.rules.after.as_ref());
         self.index_offline((task.tenant, task.id), &task.rules, true);
+        self.callers.add((task.tenant, task.id), &task.rules);
         self.listeners.add(&task);
         self.named_hosts.add(task.tenant, &task.named_hosts());
         self.index.insert(task.tenant, task.id, task.slot);
@@ -316,6 +319,7 @@ impl Replica {
             | Occurrence::Backfill { .. }
             | Occurrence::Monitor { .. }
             | Occurrence::Timer { .. }
+            | Occurrence::Called { .. }
             | Occurrence::Step { .. } => {}
         }
     }
@@ -461,6 +465,7 @@ impl Replica {
     }
 
     fn close(&mut self, id: ExecutionId, status: Status, record: &Record) {
+        self.note_agent_result(id, status, record.header.at);
         self.detach_execution(id, target_succeeded(&record.event));
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.closed(&open);
@@ -471,8 +476,9 @@ impl Replica {
                 Event::TaskCancelled { cause: CancelCause::HostUnavailable { .. }, .. }
             );
             let status = if is_skip { Status::Skipped } else { status };
-            return self.step_ended(&open, status, result_in(&record.event));
+            return self.step_ended(&open, status, &record.event);
         }
+        self.callee_ended(&open, status, &record.event);
         if open.rules.is_workflow() {
             self.workflows.forget(id);
         }
@@ -506,7 +512,7 @@ pub(super) fn not_handled(event: &Event) {
 }
 
 /// The result in an execution's final event.
-fn result_in(event: &Event) -> Option<&Sealed> {
+pub(super) fn result_in(event: &Event) -> Option<&Sealed> {
     match event {
         Event::TaskCompleted { result, .. } | Event::TaskFailed { result, .. } => result.as_ref(),
         _ => None,

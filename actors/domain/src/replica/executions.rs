@@ -13,6 +13,7 @@ use crate::limits::{RESULTS_PER_COMMAND_MAX, WAITS_PER_COMMAND_MAX};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
+use crate::workflow::WorkflowRejection;
 
 /// The format since which lost attempts are counted.
 const LOSSES_SINCE: u8 = 16;
@@ -58,6 +59,7 @@ impl ApplyContext<'_> {
         if ExecutionId::of(reopening.task, reopening.occurrence, reopening.scheduled_at) != id {
             return Err(Rejection::NoSuchExecution);
         }
+        require_uncalled(reopening)?;
         self.resumed_workflow(reopening)?;
         let repeats_step = reopening.workflow.as_ref().is_some_and(|workflow| workflow.from.is_some());
         if reopening.status == Status::Succeeded && !repeats_step || !reopening.status.is_final() {
@@ -178,5 +180,13 @@ impl ApplyContext<'_> {
         if let Some(event) = released {
             self.record(ended.tenant, event);
         }
+    }
+}
+
+/// A called execution is reopened only by its step, which waits for it.
+pub(super) fn require_uncalled(reopening: &Reopening) -> Result<(), Rejection> {
+    match reopening.binding.as_ref().and_then(|binding| binding.caller.as_ref()) {
+        Some(caller) => Err(Rejection::Workflow(WorkflowRejection::CalledRetry(caller.run, Since), Since)),
+        None => Ok(()),
     }
 }

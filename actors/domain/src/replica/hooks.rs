@@ -193,9 +193,9 @@ impl ApplyContext<'_> {
                 if let Some(event) = receipt.delivery_id.as_deref().and_then(|id| stored.event_of(id)) {
                     return rejected(HookRejection::Duplicate { event });
                 }
-                let receipt = receipt.clone();
+                let (sender, receipt) = (receipt.sender.clone(), receipt.clone());
                 let delivered = HookEvent::Delivered { name: name.clone(), event: client.command, receipt };
-                (delivered, self.publish_up_to(event, payload, PAYLOAD_BYTES_MAX)?)
+                (delivered, self.publish_up_to(event, payload, sender, PAYLOAD_BYTES_MAX)?)
             }
         };
         self.record(tenant, Event::Hook(event, Since));

@@ -33,6 +33,7 @@ mod breakers;
 pub mod budget;
 mod bulk;
 pub mod calendars;
+mod calls;
 pub mod causes;
 pub mod chains;
 mod changing;
@@ -138,6 +139,7 @@ pub struct Replica {
     pool_users: UsageCounts,
     /// The hosts that tasks select by name.
     named_hosts: UsageCounts,
+    callers: calls::Callers,
     workers: Workers,
     /// Executions leased to external workers.
     leased: BTreeSet<ExecutionId>,
@@ -208,6 +210,7 @@ impl Default for Replica {
             interned: Interned::default(),
             pool_users: UsageCounts::default(),
             named_hosts: UsageCounts::default(),
+            callers: calls::Callers::default(),
             workers: Workers::new(),
             leased: BTreeSet::new(),
             gone: BTreeMap::new(),

@@ -11,6 +11,8 @@ use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+use crate::workflow::NUMBERS_FORMAT;
 
 /// The format version from which executions record who requested them.
 const REQUESTERS_SINCE: u8 = 13;
@@ -24,6 +26,16 @@ struct Source {
 }
 
 impl Replica {
+    /// Gives the next number to a run that an event creates.
+    pub(super) fn number_run(&self, task: &Task, event: &mut Event) {
+        if let Event::TaskScheduled { execution, number, .. } = event
+            && self.format >= NUMBERS_FORMAT
+            && !execution.is_step()
+        {
+            *number = task.activity.last_number + 1;
+        }
+    }
+
     /// `requester` replaces the record's actor.
     pub(super) fn open(&mut self, record: &Record, requester: Option<Arc<str>>) {
         let (Event::TaskScheduled { slot, execution: id, occurrence, scheduled_at, binding, .. }
@@ -43,6 +55,19 @@ impl Replica {
             }
         };
         let Some(Source { task, version, rules, definition }) = source else { return };
+        if let Event::TaskScheduled { number: number @ 1.., .. } = record.event
+            && let Some(task) = self.tasks.get_mut(slot)
+        {
+            task.activity.change(|activity| activity.last_number = number);
+        }
+        let caller = match &whole {
+            Some(whole) => whole.caller(),
+            None => binding.as_ref().and_then(|binding| binding.caller.as_deref()),
+        };
+        let rules = match caller {
+            Some(caller) => self.without_shared_claims(rules, caller, whole.as_deref()),
+            None => rules,
+        };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
         let actor = actor.filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());

@@ -15,6 +15,7 @@ use crate::json::Json;
 use crate::task::parameters;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
+use crate::template;
 
 /// The format version from which moves, backfills and joins remember who caused them.
 pub(super) const DEFERRED_REQUESTERS_SINCE: u8 = 23;
@@ -37,10 +38,11 @@ impl Replica {
             Event::TaskReopened { scheduled_at, .. } => (*scheduled_at, None),
             _ => return 0,
         };
-        let definition = task.rules.has_parameters.then(|| task.definition.open_definition());
+        let definition =
+            (task.rules.has_parameters || task.rules.has_title).then(|| task.definition.open_definition());
         let Ok(definition) = definition.transpose() else { return 0 };
         let mut work = definition.as_ref().map_or(0, |_| task.definition.size());
-        let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
+        let (parameters, title) = definition.map(|it| (it.parameters, it.title)).unwrap_or_default();
         let mut cause = Json::Object([].into());
         if parameters.values().any(|parameter| parameter.from.is_some()) {
             let text = match (&*event, occurrence) {
@@ -75,12 +77,21 @@ impl Replica {
             requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
             requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
         }
+        let title = title.map(|title| {
+            // A title has few references, each of which may be to all values.
+            work += JSON_BYTE_COST * bytes * title.matches("{{").count();
+            let values = values.text().and_then(Json::parse).unwrap_or_else(Json::null);
+            template::title(&title, &Json::Object([("parameters".into(), values)].into())).into()
+        });
+        let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
         *binding = Some(Arc::new(Binding {
             parameters: Some(values),
             requesters,
             timer,
             is_backlog,
+            title,
+            caller,
             ..Binding::default()
         }));
         work + JSON_BYTE_COST * bytes
@@ -90,20 +101,26 @@ impl Replica {
     pub(super) fn indirect_requesters(&self, task: TaskId, occurrence: Occurrence) -> Vec<Arc<str>> {
         match occurrence {
             Occurrence::Event(event) => {
-                self.publications.get(event).and_then(|event| event.publisher.clone()).into_iter().collect()
+                let event = self.publications.get(event).into_iter();
+                event.flat_map(|event| event.publisher.iter().chain(&event.sender)).cloned().collect()
             }
             Occurrence::After { run, .. } => {
                 self.chains.run(run).into_iter().flat_map(|run| &run.requesters).cloned().collect()
+            }
+            Occurrence::Called { step, .. } => {
+                let run = self.executions.get(&step).and_then(|step| self.workflow_run(step.run()));
+                run.map(|run| run.requesters().to_vec()).unwrap_or_default()
             }
             Occurrence::Joined { .. } => self.chains.requesters_of_join(task, occurrence),
             _ => Vec::new(),
         }
     }
 
-    /// Who moved an occurrence or started its backfill. The scheduler opens its execution later.
+    /// Who moved an occurrence, or started its backfill or its caller. The scheduler opens its execution later.
     pub(super) fn deferred_requester(&self, slot: u32, occurrence: Occurrence) -> Option<Arc<str>> {
         match occurrence {
             Occurrence::Moved(at) => self.tasks.get(slot)?.activity.moved_by.get(&at).cloned(),
+            Occurrence::Called { step, .. } => self.executions.get(&step)?.requested_by.clone(),
             Occurrence::Backfill { backfill, .. } => self.backfills.get(&backfill)?.requested_by.clone(),
             _ => None,
         }

@@ -52,6 +52,9 @@ pub(super) struct Publication {
     /// Who published it.
     #[serde(with = "Since::<19>")]
     pub(super) publisher: Option<Arc<str>>,
+    /// On whose behalf a hook published it.
+    #[serde(with = "Since::<23>")]
+    pub(super) sender: Option<Arc<str>>,
 }
 
 /// The dispatch progress of an event.
@@ -186,7 +189,7 @@ pub(super) fn causing_event(record: &Event) -> Option<CommandId> {
 impl Replica {
     pub(super) fn evolve_publication(&mut self, record: &Record) {
         match &record.event {
-            Event::EventPublished { event, name, payload } => {
+            Event::EventPublished { event, name, payload, sender } => {
                 let header = &record.header;
                 let publication = Publication {
                     tenant: header.tenant,
@@ -196,6 +199,7 @@ impl Replica {
                     place: (header.log_index, header.ordinal),
                     dispatch: DispatchProgress::After(None),
                     open: 0,
+                    sender: sender.clone(),
                     correlation_id: header.correlation_id.clone(),
                     publisher: Some(header.actor.clone())
                         .filter(|actor| self.format >= crate::workflow::FORMAT && !actor.is_empty()),
@@ -220,7 +224,7 @@ struct DispatchResult {
 
 impl ApplyContext<'_> {
     pub(super) fn publish(&mut self, name: &Arc<str>, payload: &Sealed) -> Result<Accepted, Rejection> {
-        self.publish_up_to(name, payload, EVENT_PAYLOAD_BYTES_MAX)
+        self.publish_up_to(name, payload, None, EVENT_PAYLOAD_BYTES_MAX)
     }
 
     /// Publishes an event whose payload has at most `bytes_max` bytes. A rejection records nothing.
@@ -228,6 +232,7 @@ impl ApplyContext<'_> {
         &mut self,
         name: &Arc<str>,
         payload: &Sealed,
+        sender: Option<Arc<str>>,
         bytes_max: usize,
     ) -> Result<Accepted, Rejection> {
         let text = payload.text().unwrap_or_default();
@@ -247,7 +252,7 @@ impl ApplyContext<'_> {
         };
         let tenant = self.tenant;
         let at = self.at;
-        let published = Event::EventPublished { event, name: name.clone(), payload: payload.clone() };
+        let published = Event::EventPublished { event, name: name.clone(), payload: payload.clone(), sender };
         self.record(tenant, published);
         let mut dispatched = DispatchResult::default();
         let in_turn = self.replica.publications.in_turn().any(|turn| turn == event);

@@ -110,7 +110,7 @@ impl Replica {
         most.is_some_and(|most| self.used(tenant).open_executions >= u64::from(most))
     }
 
-    pub(super) fn holds_too_many_values(&self, tenant: TenantId) -> bool {
+    pub(in crate::replica) fn holds_too_many_values(&self, tenant: TenantId) -> bool {
         self.is_metered() && self.quotas.value_bytes.get(&tenant) >= Some(&OPEN_VALUES_BYTES_MAX)
     }
 

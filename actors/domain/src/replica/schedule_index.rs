@@ -89,7 +89,7 @@ impl Crons {
             Recurrence::Every(period) => {
                 Entry::Every { period_ms: period.0.try_into().ok()?, phase_ms: first()?.0.try_into().ok()? }
             }
-            cron @ (Recurrence::Cron(_) | Recurrence::Rule(..)) => {
+            cron @ (Recurrence::Cron(_) | Recurrence::Rule(..) | Recurrence::Several(_)) => {
                 if !self.numbers.contains_key(&cron) && self.schedules.len() < CRONS_MAX {
                     self.numbers.insert(cron.clone(), self.schedules.len().try_into().ok()?);
                     self.schedules.push(schedule);

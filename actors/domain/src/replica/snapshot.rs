@@ -273,6 +273,7 @@ impl Replica {
             workflows,
             backfills: backfills.into_iter().collect(),
             listeners: Listeners::of(tasks.iter()),
+            callers: super::calls::Callers::of(tasks.iter()),
             publications,
             zone_data,
             index: Index::of(&tasks),

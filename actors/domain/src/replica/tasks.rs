@@ -57,6 +57,7 @@ impl ApplyContext<'_> {
     ) -> Result<(), Rejection> {
         self.calendars_exist(tenant, &rules.calendars)?;
         self.check_pools(tenant, rules)?;
+        self.check_calls(tenant, task, rules)?;
         self.check_dependencies(tenant, task, rules)
     }
 

@@ -82,6 +82,7 @@ impl Replica {
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
             self.named_hosts.release(tenant, &gone.named_hosts());
+            self.callers.remove((tenant, task), &gone.rules);
             self.forget_loan(&gone);
         }
         self.backfills.retain(|_, backfill| backfill.task != task);

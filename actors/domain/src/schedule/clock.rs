@@ -20,13 +20,14 @@ pub fn local_time(zone: Tz, instant: Timestamp) -> Option<DateTime<FixedOffset>>
 
 /// The clock of one zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalClock(Tz);
+pub struct LocalClock(pub(super) Tz);
 
 impl LocalClock {
     /// The clock by which a trigger counts: that of its zone, or of the zone that its expression names; UTC
     /// for a trigger without local time.
     #[must_use]
     pub fn of(trigger: &Trigger) -> Self {
+        let trigger = trigger.zoned().unwrap_or(trigger);
         if let Trigger::Rrule { rule, start, timezone, .. } = trigger {
             return Self(rrule::zone_of(rule, start.as_deref(), timezone).unwrap_or(Tz::UTC));
         }

@@ -45,6 +45,7 @@ pub fn describe(trigger: &Trigger) -> String {
             format!("{}, counted from {anchor}", describe_interval(*every))
         }
         Trigger::Once { at, .. } => describe_once(*at),
+        Trigger::Schedules { schedules, .. } => Vec::from_iter(schedules.iter().map(describe)).join("; and "),
         Trigger::Event { name, filter } => {
             let conditions: Vec<String> =
                 filter.iter().map(|(pointer, value)| format!("{pointer} is {value}")).collect();

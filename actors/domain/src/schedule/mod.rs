@@ -79,6 +79,7 @@ enum Plan {
     Interval { every: Span, anchor: Timestamp },
     Cron { cron: Cron, tz: Tz, rules: ClockRules },
     Rule { set: Arc<RecurrenceSet>, tz: Tz },
+    Several { parts: Arc<[Schedule]>, tz: Tz },
 }
 
 const _: () = assert!(size_of::<Schedule>() <= 104, "cheap to clone");
@@ -135,6 +136,17 @@ impl Schedule {
                 let (set, tz) = RecurrenceSet::compile(rule, start.as_deref(), timezone, *dst)?;
                 Ok(Self(Plan::Rule { set: Arc::new(set), tz }))
             }
+            Trigger::Schedules { schedules, .. } => {
+                let mut parts = Vec::new();
+                for part in schedules {
+                    // A schedule whose years have passed must not stop the others.
+                    match Self::compile(part, task, created_at) {
+                        Err(_) if Self::compile(part, task, Timestamp::MIN).is_ok() => {}
+                        compiled => parts.push(compiled?),
+                    }
+                }
+                Ok(Self(Plan::Several { parts: parts.into(), tz: LocalClock::of(trigger).0 }))
+            }
             Trigger::Interval { every: Span(0), .. } => {
                 let detail = "an interval must be greater than zero, such as `10m`";
                 Err(ScheduleFieldError::new("/every", detail).into())
@@ -171,6 +183,7 @@ impl Schedule {
     pub fn next_after(&self, after: Timestamp) -> Option<Timestamp> {
         match &self.0 {
             Plan::Never => None,
+            Plan::Several { parts, .. } => parts.iter().filter_map(|part| part.next_after(after)).min(),
             Plan::Once(at) => (*at > after).then_some(*at),
             Plan::Interval { every, anchor } => next_interval(*every, *anchor, after),
             Plan::Cron { cron, tz, rules } => {
@@ -193,6 +206,9 @@ impl Schedule {
         let next = match &self.0 {
             Plan::Cron { cron, tz, rules } => evaluation::next_after(cron, &data.table(*tz), *rules, second)?,
             Plan::Rule { set, tz } => set.next_after(&data.table(*tz), second)?,
+            Plan::Several { parts, .. } => {
+                return parts.iter().filter_map(|it| it.next_after_in(data, after)).min();
+            }
             Plan::Never | Plan::Once(_) | Plan::Interval { .. } => return self.next_after(after),
         };
         Some(Timestamp(next * 1_000))
@@ -202,7 +218,7 @@ impl Schedule {
     #[must_use]
     pub fn zone(&self) -> Tz {
         match &self.0 {
-            Plan::Cron { tz, .. } | Plan::Rule { tz, .. } => *tz,
+            Plan::Cron { tz, .. } | Plan::Rule { tz, .. } | Plan::Several { tz, .. } => *tz,
             Plan::Never | Plan::Once(_) | Plan::Interval { .. } => Tz::UTC,
         }
     }

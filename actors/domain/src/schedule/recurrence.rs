@@ -6,7 +6,7 @@ use super::cron::Cron;
 use super::evaluation::ClockRules;
 use super::rrule::RecurrenceSet;
 use super::{Plan, Schedule};
-use crate::timestamp::Span;
+use crate::timestamp::{Span, Timestamp};
 
 /// Schedules with the same recurrence that share an instant also share all later ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +19,8 @@ pub(crate) enum Recurrence {
     Cron(ZonedCron),
     /// A recurrence rule, and the number of its zone.
     Rule(Arc<RecurrenceSet>, usize),
+    /// Several schedules. Each has its first instant, because a shared instant aligns only one of them.
+    Several(Vec<(Recurrence, Option<Timestamp>)>),
 }
 
 /// An expression in its zone, whose number orders it.
@@ -30,6 +32,9 @@ impl Schedule {
     pub(crate) fn recurrence(&self) -> Recurrence {
         match self.0 {
             Plan::Never | Plan::Once(_) => Recurrence::Once,
+            Plan::Several { ref parts, .. } => Recurrence::Several(
+                parts.iter().map(|it| (it.recurrence(), it.next_after(Timestamp::MIN))).collect(),
+            ),
             Plan::Interval { every, .. } => Recurrence::Every(every),
             Plan::Cron { cron, tz, rules } => Recurrence::Cron(ZonedCron(cron, tz as usize, rules)),
             Plan::Rule { ref set, tz } => Recurrence::Rule(Arc::clone(set), tz as usize),

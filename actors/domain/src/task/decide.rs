@@ -15,6 +15,7 @@ use crate::agent::{AgentEvent, AgentRejection};
 use crate::codec::Since;
 use crate::command::{Change, Due, NewTask, Replanned, SetBack, SkippedRange, SkippedRangeCause};
 use crate::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
+use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
@@ -263,6 +264,7 @@ pub fn backfill(task: &Task, backfill: CommandId, instant: Timestamp) -> Event {
         next: task.next,
         held: false,
         binding: None,
+        number: 0,
     }
 }
 
@@ -278,6 +280,30 @@ pub fn run(
 ) -> Result<Vec<Event>, Rejection> {
     let following = Following { after_run: task.next, after_skip: task.next };
     Ok(start(task, open, occurrence, now, following))
+}
+
+/// Decides the execution that a step calls. It is never skipped. Where the policy forbids an overlap, it waits if it may.
+pub(crate) fn call(
+    task: &Task,
+    open: &OpenExecutions,
+    step: ExecutionId,
+    may_wait: bool,
+    binding: Binding,
+    now: Timestamp,
+) -> Event {
+    let occurrence = Occurrence::Called { step, since: Since };
+    Event::TaskScheduled {
+        slot: task.slot,
+        task: task.id,
+        execution: ExecutionId::of(task.id, occurrence, now),
+        occurrence,
+        scheduled_at: now,
+        task_version: task.version,
+        next: task.next,
+        held: may_wait && task.rules.overlap != Overlap::Allow && overlapping(task, open).next().is_some(),
+        binding: Some(Arc::new(binding)),
+        number: 0,
+    }
 }
 
 /// Decides a step of a chain: it is skipped if its condition cannot be met or its task is paused, else it
@@ -377,6 +403,7 @@ fn start(
         next: following.after_run,
         held,
         binding: None,
+        number: 0,
     };
     let skipped = |reason| skipped(task, occurrence, scheduled_at, following.after_skip, reason);
     let rivals = || overlapping(task, open);

@@ -110,6 +110,9 @@ pub struct Definition {
     /// Its limits for each value of a parameter.
     #[serde(with = "Since::<21>")]
     pub per_key: Option<Arc<PerKey>>,
+    /// The title of its runs, with [references](crate::template) to parameters.
+    #[serde(with = "Since::<23>")]
+    pub title: Option<String>,
 }
 
 /// The rights with which a definition was saved.
@@ -175,6 +178,7 @@ impl Definition {
             delete_after: None,
             keep_executions: None,
             per_key: None,
+            title: None,
         }
     }
 

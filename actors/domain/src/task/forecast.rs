@@ -259,7 +259,10 @@ impl Forecast {
             upcoming = match series.recurrence {
                 Recurrence::Once => None,
                 Recurrence::Every(every) if series.calendars.is_empty() => Some(instant.plus(every)),
-                Recurrence::Every(_) | Recurrence::Cron(..) | Recurrence::Rule(..) => {
+                Recurrence::Every(_)
+                | Recurrence::Cron(..)
+                | Recurrence::Rule(..)
+                | Recurrence::Several(_) => {
                     timetable.and_then(|table| table.next_allowed_with(&mut lookup, instant))
                 }
             };

@@ -1,6 +1,6 @@
 //! The part of a definition that decisions read: small, shared by a task and its executions, without secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -83,6 +83,12 @@ pub struct Rules {
     /// How long its ended executions are kept; `None` for the setting of each node.
     #[serde(with = "Since::<21>")]
     pub keep_executions: Option<Span>,
+    /// Whether its runs have titles.
+    #[serde(with = "Since::<23>")]
+    pub has_title: bool,
+    /// The tasks that its steps call.
+    #[serde(with = "Since::<23>")]
+    pub calls: BTreeSet<TaskId>,
 }
 
 /// The dependencies of a task.
@@ -193,7 +199,7 @@ impl Rules {
                 Some(at) => Timing::Once { at, run_if_past: false },
                 None => Timing::Recurring,
             },
-            Trigger::Interval { .. } | Trigger::Rrule { .. } => Timing::Recurring,
+            Trigger::Interval { .. } | Trigger::Rrule { .. } | Trigger::Schedules { .. } => Timing::Recurring,
             Trigger::Once { at, if_past } => Timing::Once { at: *at, run_if_past: *if_past == IfPast::Run },
             Trigger::Event { .. } | Trigger::After { .. } | Trigger::Manual | Trigger::Timer { .. } => {
                 Timing::Unscheduled
@@ -202,6 +208,8 @@ impl Rules {
         let requirement = Requirement::of(definition);
         let host_wait =
             definition.hosts.as_ref().filter(|_| requirement.host().is_some()).and_then(|it| it.wait);
+        let mut calls = BTreeSet::new();
+        calls.extend(definition.action.steps().iter().filter_map(|step| Some(step.call()?.task)));
         let mut step_resources = BTreeMap::new();
         for (pool, share) in definition.action.steps().iter().flat_map(|step| &step.resources) {
             let largest: &mut u32 = step_resources.entry(pool.as_str().into()).or_default();
@@ -235,6 +243,8 @@ impl Rules {
             has_timers: matches!(definition.trigger, Trigger::Timer { .. }),
             delete_after: definition.delete_after,
             keep_executions: definition.keep_executions,
+            has_title: definition.title.is_some(),
+            calls,
         }
     }
 

@@ -86,6 +86,9 @@ pub struct Activity {
     /// Who moved each of the moved occurrences.
     #[serde(with = "Since::<23>")]
     pub moved_by: SparseBox<BTreeMap<Timestamp, Arc<str>>>,
+    /// The number of its latest run; 0 before the first.
+    #[serde(with = "Since::<23>")]
+    pub last_number: u64,
 }
 
 /// The duration and reason of a task's pause.
@@ -112,6 +115,7 @@ impl Sparse for Activity {
         pause: PauseTerms::NONE,
         lent: None,
         moved_by: SparseBox::NONE,
+        last_number: 0,
     };
 
     fn is_none(&self) -> bool {

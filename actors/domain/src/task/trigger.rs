@@ -75,6 +75,30 @@ pub enum Trigger {
         /// The format version that added this trigger.
         since: Since<21>,
     },
+    /// At the instants of several schedules. An instant that they share is due once.
+    Schedules {
+        /// Triggers of the types `cron`, `rrule` and `interval`.
+        schedules: Vec<Trigger>,
+        /// The format version that added this trigger.
+        since: Since<23>,
+    },
+}
+
+impl Trigger {
+    /// Its schedules if it has several, and otherwise itself.
+    #[must_use]
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Schedules { schedules, .. } => schedules,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    /// The first of its parts that has a time zone, which also applies to its calendars and its deadline.
+    #[must_use]
+    pub fn zoned(&self) -> Option<&Self> {
+        self.parts().iter().find(|part| matches!(part, Self::Cron { .. } | Self::Rrule { .. }))
+    }
 }
 
 /// How a cron expression is read.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
 use crate::codec::Since;
+use crate::identifier::TaskId;
 use crate::task::action::Action;
 use crate::task::definition::Retry;
 use crate::task::retry_on::RetryOn;
@@ -42,6 +43,10 @@ pub struct Step {
     /// Replaces the task's `hosts`.
     #[serde(with = "Since::<20>")]
     pub hosts: Option<Box<Hosts>>,
+    /// Whether it runs after all other steps, even after an approval that was not granted. Its `when` refers to the outcome
+    /// of the run.
+    #[serde(with = "Since::<23>")]
+    pub is_finally: bool,
 }
 
 impl Step {
@@ -62,15 +67,16 @@ impl Step {
             max_losses: None,
             resources: BTreeMap::new(),
             hosts: None,
+            is_finally: false,
         }
     }
 
-    /// Its action, unless it is an approval.
+    /// Its action, unless it is an approval or a call.
     #[must_use]
     pub fn action(&self) -> Option<&Action> {
         match &self.work {
             StepWork::Action(action) => Some(action),
-            StepWork::Approval(_) => None,
+            StepWork::Approval(_) | StepWork::Call(..) => None,
         }
     }
 
@@ -78,9 +84,24 @@ impl Step {
     #[must_use]
     pub fn approval(&self) -> Option<&Approval> {
         match &self.work {
-            StepWork::Action(_) => None,
+            StepWork::Action(_) | StepWork::Call(..) => None,
             StepWork::Approval(approval) => Some(approval),
         }
+    }
+
+    /// Its call, if it is one.
+    #[must_use]
+    pub fn call(&self) -> Option<&Call> {
+        match &self.work {
+            StepWork::Action(_) | StepWork::Approval(_) => None,
+            StepWork::Call(call, _) => Some(call),
+        }
+    }
+
+    /// Whether it runs although its run was cancelled or timed out. Nobody is asked to approve a stopped run.
+    #[must_use]
+    pub fn cleans_up(&self) -> bool {
+        (self.is_finally || self.when == When::Always) && self.approval().is_none()
     }
 }
 
@@ -92,6 +113,26 @@ pub enum StepWork {
     Action(Action),
     /// It waits for a person.
     Approval(Approval),
+    /// It starts another task, and ends with that execution.
+    Call(Call, Since<23>),
+}
+
+/// The task that a step starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Call {
+    /// The task.
+    pub task: TaskId,
+    /// Values for its parameters, each as JSON text that may have [references](crate::template).
+    pub parameters: BTreeMap<String, String>,
+}
+
+impl Call {
+    /// A call with values for parameters.
+    #[must_use]
+    pub fn new(task: TaskId, parameters: BTreeMap<String, String>) -> Self {
+        Self { task, parameters }
+    }
 }
 
 /// Who may approve a step, and for how long.

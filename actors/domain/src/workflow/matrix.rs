@@ -11,6 +11,7 @@ use super::Axis;
 use crate::json::{Json, quoted};
 use crate::limits::{HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::task::sealed::Sealed;
+use crate::template::as_text;
 
 /// Bytes of a value that an abbreviated item shows.
 const SHOWN_VALUE_BYTES_MAX: usize = 64;
@@ -138,6 +139,13 @@ impl Matrix {
         fields.reverse();
         fields
     }
+}
+
+/// Describes an item, given as JSON text, in the form `env=dev shard=3`.
+#[must_use]
+pub fn item_label(item: &str) -> String {
+    let Some(Json::Object(axes)) = Json::parse(item) else { return item.to_owned() };
+    Vec::from_iter(axes.iter().map(|(axis, value)| format!("{axis}={}", as_text(value)))).join(" ")
 }
 
 /// The text of an item with long values shortened.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Matrix;
 use crate::codec::Since;
+use crate::command::Reopening;
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Hash;
@@ -107,6 +108,9 @@ pub struct KeptStep {
     /// Its hosts by item, if it ran on each host. A retry keeps them.
     #[serde(with = "Since::<20>")]
     pub hosts: Vec<Arc<str>>,
+    /// The executions that it called and that did not succeed, by item, or at 0 without a matrix. A retry continues them.
+    #[serde(with = "Since::<23>")]
+    pub calls: Vec<(u32, Reopening)>,
 }
 
 /// A fact about a run of a workflow. Its steps have the events of ordinary executions.
@@ -224,4 +228,13 @@ pub enum WorkflowRejection {
     /// The workflow has no step at this position.
     #[error("the workflow has no such step")]
     NoSuchStep,
+    /// A called execution cannot be reopened on its own.
+    #[error("a step called this execution: retry the run {0}, which continues it")]
+    CalledRetry(ExecutionId, Since<23>),
+    /// A task would call itself.
+    #[error("the calls form a cycle: the called task {0} calls this task, directly or through others")]
+    CallCycle(TaskId, Since<23>),
+    /// Calls would be nested too deeply.
+    #[error("with the called task {0}, more than {max} calls would be nested", max = crate::limits::CALL_DEPTH_MAX)]
+    CallDepth(TaskId, Since<23>),
 }

@@ -10,9 +10,9 @@ mod matrix;
 mod messages;
 mod plan;
 
-pub use definition::{Approval, Axis, Step, StepWork, When};
+pub use definition::{Approval, Axis, Call, Step, StepWork, When};
 pub(crate) use matrix::abbreviated_item;
-pub use matrix::{Matrix, MatrixError};
+pub use matrix::{Matrix, MatrixError, item_label};
 pub use messages::{
     ApprovalDecision, ApprovalSubject, KeptStep, RecalledWorkflow, RetryFrom, WorkflowEvent,
     WorkflowRejection, WorkflowRequest,
@@ -21,3 +21,5 @@ pub use plan::{Plan, PlannedStep};
 
 /// The format version that added workflows and parameters.
 pub const FORMAT: u8 = 19;
+/// The format version from which runs have numbers, and the error of a failed run names its cause.
+pub const NUMBERS_FORMAT: u8 = 23;

@@ -61,7 +61,11 @@ impl Plan {
         let mut steps: Vec<PlannedStep> = Vec::new();
         for step in definition.steps().iter() {
             let position = |name: &String| steps.iter().position(|earlier| *earlier.name == **name);
-            let needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
+            let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
+            if step.is_finally {
+                needs.retain(|need| steps[*need].step.is_finally);
+                needs.extend((0..steps.len()).filter(|earlier| !steps[*earlier].step.is_finally));
+            }
             let inherited = needs.iter().flat_map(|need| &steps[*need].ancestors);
             let ancestors: BTreeSet<usize> = inherited.chain(&needs).copied().collect();
             let among_ancestors = |names: BTreeSet<&str>| -> BTreeSet<usize> {
@@ -123,7 +127,7 @@ fn referenced_steps(text: &str) -> BTreeSet<&str> {
 /// The parameters that a step for failures or clean-up does not mention in the text of its action.
 fn unchecked_parameters(workflow: &Definition, step: &Step, text: &str) -> BTreeSet<String> {
     let may_use_all = text.matches("parameters").count() > text.matches("parameters.").count();
-    if step.when == When::Succeeded || may_use_all {
+    if step.when == When::Succeeded && !step.is_finally || may_use_all {
         return BTreeSet::new();
     }
     workflow.parameters.keys().filter(|name| !text.contains(&format!("parameters.{name}"))).cloned().collect()
@@ -138,7 +142,9 @@ fn step_of(pointer: &str) -> Option<&str> {
 fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     let action = match &step.work {
         StepWork::Action(action) => action.clone(),
-        StepWork::Approval(_) => Action::Builtin { operation: Operation::Noop, parameters: None },
+        StepWork::Approval(_) | StepWork::Call(..) => {
+            Action::Builtin { operation: Operation::Noop, parameters: None }
+        }
     };
     let (retry, retry_on, max_losses) = match step.retry {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
@@ -174,6 +180,12 @@ fn step_rules(definition: &Definition, step: &Step) -> Rules {
         Some(approval) => Rules {
             requirement: Requirement::Approval { since: Since },
             execution_timeout: approval.expires,
+            queue_timeout: None,
+            claims: None,
+            ..rules
+        },
+        None if step.call().is_some() => Rules {
+            requirement: Requirement::Workflow { since: Since },
             queue_timeout: None,
             claims: None,
             ..rules

@@ -69,6 +69,8 @@ pub fn tasks_schema() -> Value {
 fn with_steps(definitions: &Value) -> Value {
     let mut task = definitions[TASK].clone();
     task["properties"]["steps"] = definitions["WorkflowAction"]["properties"]["steps"].clone();
+    task["properties"]["finally"] = task["properties"]["steps"].clone();
+    task["properties"]["finally"]["description"] = "Steps that run last, after every outcome.".into();
     task["properties"].as_object_mut().and_then(|fields| fields.remove("action"));
     task["required"] = json!(["name", "trigger", "steps"]);
     task

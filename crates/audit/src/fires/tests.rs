@@ -100,6 +100,7 @@ impl SyntheticLog {
             next: FOLLOWING,
             held,
             binding: None,
+            number: 0,
         };
         self.add(Timestamp(minute(instant).0 + late_ms), event);
     }
@@ -336,6 +337,7 @@ fn an_unscheduled_fire_is_unexpected_and_a_manual_run_is_ignored() {
         next: None,
         held: false,
         binding: None,
+        number: 0,
     };
     log.add(minute(14), by_hand);
     log.check(15, "10 on_time, 13 unexpected");

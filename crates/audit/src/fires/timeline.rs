@@ -230,6 +230,7 @@ impl TaskTimeline {
                     | Occurrence::Backfill { .. }
                     | Occurrence::Monitor { .. }
                     | Occurrence::Timer { .. }
+                    | Occurrence::Called { .. }
                     | Occurrence::Step { .. } => return,
                 }
                 self.count_run();
@@ -251,6 +252,7 @@ impl TaskTimeline {
                     Occurrence::Manual(_)
                     | Occurrence::Monitor { .. }
                     | Occurrence::Timer { .. }
+                    | Occurrence::Called { .. }
                     | Occurrence::Backfill { .. }
                     | Occurrence::Event(_)
                     | Occurrence::After { .. }

@@ -83,9 +83,11 @@ pub(crate) struct DownloadOptions {
 impl ArtifactCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::List { execution, attempt, page } => {
-                let request =
-                    page.page(Request::get(execution.path(&["artifacts"])).query("attempt", attempt));
+            Self::List { mut execution, attempt, page } => {
+                execution.id = execution.id.find(client).await?.into();
+                let request = page.page(
+                    Request::get(execution.path(&["artifacts"], client).await?).query("attempt", attempt),
+                );
                 screen.list(&client.execute(&request).await?, |artifacts, _| table(artifacts, &execution))
             }
             Self::Download(options) => options.run(client, screen).await,
@@ -122,8 +124,10 @@ fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
 }
 
 impl DownloadOptions {
-    async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let request = Request::get(self.execution.path(&["artifacts"])).query("attempt", self.attempt);
+    async fn run(mut self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        self.execution.id = self.execution.id.find(client).await?.into();
+        let request =
+            Request::get(self.execution.path(&["artifacts"], client).await?).query("attempt", self.attempt);
         let selected = self.select(client.fetch_all(&request).await?)?;
         // Checked before the first download, so that a refusal changes nothing.
         selected.iter().try_for_each(|artifact| self.target(artifact).map(drop))?;

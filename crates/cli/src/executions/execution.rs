@@ -11,13 +11,14 @@ use escapement_client::screen::{Screen, exact_time, json_text, or_dash, or_empty
 use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
-use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::executions::{self, Attempt, DeadLettersRetried, Execution, NotRetried};
 use escapement_service::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::causes::causes_of;
+use super::execution_ref::ExecutionRef;
 use super::logs::LogsOptions;
 use crate::arguments::completion::task_names;
 use crate::arguments::time_input::parse_instant;
@@ -95,9 +96,9 @@ pub(crate) enum ExecutionCommand {
 /// Selects the executions to retry.
 #[derive(Debug, Args)]
 pub(crate) struct RetryOptions {
-    /// The execution's id
-    #[arg(value_name = "ID", value_parser = parse_execution, required_unless_present = "all", conflicts_with_all = ["all", "task", "status", "from", "to"])]
-    id: Option<ExecutionId>,
+    /// The execution: its id or the beginning of it, TASK#NUMBER, or a task for its latest run
+    #[arg(value_name = "ID", add = task_names(), required_unless_present = "all", conflicts_with_all = ["all", "task", "status", "from", "to"])]
+    id: Option<ExecutionRef>,
     /// Retry every permanently failed execution
     #[arg(long)]
     all: bool,
@@ -141,9 +142,9 @@ pub(crate) struct DeadLettersOptions {
 /// Selects an execution.
 #[derive(Debug, Args)]
 pub(crate) struct ExecutionName {
-    /// The execution's id
-    #[arg(value_name = "ID", value_parser = parse_execution)]
-    pub(crate) id: ExecutionId,
+    /// The execution: its id or the beginning of it, TASK#NUMBER, or a task for its latest run
+    #[arg(value_name = "ID", add = task_names())]
+    pub(crate) id: ExecutionRef,
 }
 
 /// Which executions to list.
@@ -153,8 +154,8 @@ pub(crate) struct ListOptions {
     #[arg(long, value_name = "TASK", add = task_names())]
     task: Option<TaskRef>,
     /// Only executions in this run. A workflow's steps are listed only with this option
-    #[arg(long, value_name = "ID", value_parser = parse_execution)]
-    run: Option<ExecutionId>,
+    #[arg(long, value_name = "ID", add = task_names())]
+    run: Option<ExecutionRef>,
     /// Only executions with this status
     #[arg(long, value_enum)]
     status: Option<Status>,
@@ -188,10 +189,11 @@ pub(crate) enum Status {
 }
 
 impl ExecutionName {
-    pub(crate) fn path(&self, rest: &[&str]) -> Vec<String> {
-        let mut path = vec!["api".to_owned(), "executions".to_owned(), self.id.to_string()];
+    pub(crate) async fn path(&self, rest: &[&str], client: &Client) -> Result<Vec<String>, Failure> {
+        let mut path =
+            vec!["api".to_owned(), "executions".to_owned(), self.id.find(client).await?.to_string()];
         path.extend(rest.iter().map(|segment| (*segment).to_owned()));
-        path
+        Ok(path)
     }
 }
 
@@ -201,11 +203,16 @@ impl ExecutionCommand {
             Self::List(options) => options.run(client, screen).await,
             Self::Logs(options) => options.run(client, screen).await,
             Self::Show(execution) => {
-                let response = client.execute(&Request::get(execution.path(&[]))).await?;
-                screen.response(&response, sheet)
+                let response = client.execute(&Request::get(execution.path(&[], client).await?)).await?;
+                screen.response(&response, sheet)?;
+                let shown: Execution = response.parse()?;
+                let has_failed = screen.output == Output::Table && shown.error.is_some();
+                let causes =
+                    if has_failed { causes_of(&shown.id, 10, 8, client).await } else { String::new() };
+                if causes.is_empty() { Ok(()) } else { screen.text(&format!("\nwhy it failed:\n{causes}")) }
             }
             Self::Cancel { execution, force } => {
-                let request = Request::post(execution.path(&["cancel"])).with_fresh_key()?;
+                let request = Request::post(execution.path(&["cancel"], client).await?).with_fresh_key()?;
                 let response = client.execute(&request.query("force", force.then_some(true))).await?;
                 let caveat = if force { "; a silent host may run it until it returns" } else { "" };
                 screen.confirmation(
@@ -214,7 +221,7 @@ impl ExecutionCommand {
                 )
             }
             Self::Priority { execution, priority } => {
-                let request = Request::patch(execution.path(&[])).with_fresh_key()?;
+                let request = Request::patch(execution.path(&[], client).await?).with_fresh_key()?;
                 let response = client.execute(&request.json(&ExecutionChange { priority })?).await?;
                 screen.confirmation(
                     &response,
@@ -229,9 +236,13 @@ impl ExecutionCommand {
 
 impl ListOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        let run = match &self.run {
+            Some(run) => Some(run.find(client).await?),
+            None => None,
+        };
         let request = Request::get(["api", "executions", ""])
             .query("task_id", find_any(self.task.as_ref(), client).await?)
-            .query("run_id", self.run)
+            .query("run_id", run)
             .query("status", self.status.as_ref().map(value_name))
             .query("from", self.from)
             .query("to", self.to)
@@ -265,8 +276,9 @@ impl DeadLettersOptions {
 
 impl RetryOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Some(id) = self.id else { return self.retry_all(client, screen).await };
-        let request = Request::post(ExecutionName { id }.path(&["retry"])).with_fresh_key()?;
+        let Some(id) = &self.id else { return self.retry_all(client, screen).await };
+        let request = Request::post(["api", "executions", &id.find(client).await?.to_string(), "retry"])
+            .with_fresh_key()?;
         let request = request.query("force", self.force.then_some(true));
         let response = client.execute(&request).await?;
         screen.confirmation(&response, &format!("retrying execution {id}"))
@@ -344,17 +356,22 @@ fn table(executions: &[Execution], zone: Zone) -> String {
 fn task_and_step(execution: &Execution) -> String {
     match execution.step {
         Some(_) => format!("{}/{}", execution.task_label(), super::step_logs::label(execution)),
-        None => execution.task_label().to_owned(),
+        None => execution.run_label(),
     }
 }
 
 /// The reason for the status: the last attempt's error if it failed, else the recorded reason, else what it
-/// is waiting for.
+/// is waiting for, else its title.
 fn reason(execution: &Execution) -> &str {
     let Execution { status, error, reason, waiting_for, .. } = execution;
     let failed = *status == executions::Status::Failed || *status == executions::Status::TimedOut;
     let candidates = if failed { [error, reason, waiting_for] } else { [reason, error, waiting_for] };
-    candidates.into_iter().flatten().find(|text| !text.is_empty()).map_or("", String::as_str)
+    candidates
+        .into_iter()
+        .chain([&execution.title])
+        .flatten()
+        .find(|text| !text.is_empty())
+        .map_or("", String::as_str)
 }
 
 fn sheet(execution: &Execution, zone: Zone) -> String {
@@ -362,7 +379,11 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     sheet.line("id", &execution.id);
     sheet.line("task", or_empty(&execution.task_name));
     sheet.line("task id", &execution.task_id);
+    sheet.line("number", or_empty(&execution.number));
+    sheet.line("title", or_empty(&execution.title));
     sheet.line("run", &execution.run_id);
+    sheet.line("called by", or_empty(&execution.calling_run_id));
+    sheet.line("calls", or_empty(&execution.called_execution_id));
     sheet.line("step", or_empty(&execution.step));
     sheet.line("matrix", raw_text(execution.matrix.as_deref()));
     sheet.line("host", or_empty(&execution.host));
@@ -431,10 +452,6 @@ fn attempts(attempts: &[Attempt], zone: Zone) -> String {
         ]);
     }
     format!("\n{table}")
-}
-
-pub(crate) fn parse_execution(text: &str) -> Result<ExecutionId, String> {
-    text.parse().map_err(|_| "an execution's id is a UUID, as `escapement execution list` shows it".into())
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use escapement_responses::executions::{Execution, LogLine, Status};
 use serde_json::json;
 
 use super::execution::ExecutionName;
+use super::execution_ref::execution_instead_of_task;
 use super::log_renderer::LogRenderer;
 use super::step_logs::{StepLogs, label};
 use crate::arguments::completion::task_names;
@@ -95,7 +96,7 @@ pub(crate) struct TaskLogsOptions {
 impl TaskLogsOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Self { named, attempt, follow, step, host } = self;
-        let execution = ExecutionName { id: find(named, host.as_deref(), client).await? };
+        let execution = ExecutionName { id: find(named, host.as_deref(), client).await?.into() };
         LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone(), host: host.clone() }
             .run(client, screen)
             .await
@@ -104,9 +105,7 @@ impl TaskLogsOptions {
 
 /// Resolves an execution id, or a task to its latest started execution, which ran on `host` unless it has steps.
 async fn find(named: &TaskRef, host: Option<&str>, client: &Client) -> Result<ExecutionId, Failure> {
-    if let Ok(id) = named.to_string().parse::<ExecutionId>()
-        && client.execute(&Request::get(ExecutionName { id }.path(&[]))).await.is_ok()
-    {
+    if let Some(id) = execution_instead_of_task(named, client).await? {
         return Ok(id);
     }
     let task = named.find(client).await?;
@@ -150,7 +149,18 @@ fn is_from(host: Option<&str>, execution: &Execution, piece: &LogLine) -> bool {
 impl LogsOptions {
     /// Prints all output of an execution until it ends.
     pub(crate) fn following(id: ExecutionId) -> Self {
-        Self { execution: ExecutionName { id }, attempt: None, follow: true, step: None, host: None }
+        Self {
+            execution: ExecutionName { id: id.into() },
+            attempt: None,
+            follow: true,
+            step: None,
+            host: None,
+        }
+    }
+
+    /// Only that of one attempt or round.
+    pub(crate) fn of_attempt(self, attempt: u32) -> Self {
+        Self { attempt: NonZeroU32::new(attempt), ..self }
     }
 
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -162,8 +172,14 @@ impl LogsOptions {
     }
 
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
-        let execution: Execution = client.fetch(&Request::get(self.execution.path(&[]))).await?;
+        let execution: Execution =
+            client.fetch(&Request::get(self.execution.path(&[], client).await?)).await?;
         let host = self.host.as_deref();
+        if let Some(callee) = execution.called_execution_id.as_ref().filter(|_| self.step.is_none()) {
+            let called =
+                Self { follow: self.follow, ..Self::following(callee.parse().map_err(Failure::stopped)?) };
+            return Box::pin(called.print(client, printer)).await;
+        }
         if execution.is_workflow {
             let steps =
                 StepLogs { run: &execution.id, step: self.step.as_deref(), round: self.attempt, host };

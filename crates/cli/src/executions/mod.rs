@@ -1,7 +1,9 @@
 //! Commands on executions, their output and their artifacts.
 
 pub(crate) mod artifact;
+pub(crate) mod causes;
 pub(crate) mod execution;
+pub(crate) mod execution_ref;
 pub(crate) mod log_renderer;
 pub(crate) mod logs;
 pub(crate) mod overview;

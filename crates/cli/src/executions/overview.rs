@@ -8,7 +8,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note, short_time};
-use escapement_client::table::{Narrow, Table, shortened};
+use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_responses::List;
@@ -22,6 +22,8 @@ use crate::notifications::notification_view::{FailingDestination, failing_destin
 
 /// Rows per section.
 const ROWS: u32 = 8;
+/// Tasks whose failure is shown with its causes.
+const EXPLAINED_FAILURES: usize = 3;
 /// Number of upcoming fires searched for each task's next one.
 const FIRES: u32 = 500;
 
@@ -49,11 +51,13 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         return screen.line(&output.to_string());
     }
     cluster.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
+    let causes = latest_causes(&failed.items, client).await;
     let parts = [
         summary_line(&cluster, &counts),
         failing_section(&failing, screen.zone),
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),
+        causes,
         match counts.pending_timers {
             0 => String::new(),
             count => format!("pending timers: {count}; `escapement task list` shows their tasks\n"),
@@ -67,6 +71,21 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     let page = parts.join("\n");
     if screen.style.has_colours { screen.styled(&in_colours(&escaped(&page))) } else { screen.text(&page) }
+}
+
+/// Why the latest run of each of the first tasks has failed.
+async fn latest_causes(failed: &[WithJson<Execution>], client: &Client) -> String {
+    let (mut text, mut tasks) = (String::new(), BTreeSet::new());
+    // The causes of a run include those of its calls.
+    let latest: Vec<_> =
+        failed.iter().filter(|it| it.calling_run_id.is_none() && tasks.insert(&it.task_id)).collect();
+    for execution in latest.into_iter().take(EXPLAINED_FAILURES) {
+        let causes = super::causes::causes_of(&execution.id, 3, 3, client).await;
+        if !causes.is_empty() {
+            text += &format!("why {} failed:\n{causes}", visible(&execution.run_label()));
+        }
+    }
+    text
 }
 
 /// The tenant's failing destinations; none if the caller may not read notifications or the node has none.
@@ -118,7 +137,7 @@ fn table(
         let why =
             execution.error.as_deref().filter(|error| !error.is_empty()).or(execution.reason.as_deref());
         table.row([
-            shortened(execution.task_label()),
+            shortened(&execution.run_label()),
             short_time(time(execution), zone),
             execution.id.clone(),
             shortened(why.unwrap_or_default()),

@@ -106,10 +106,38 @@ impl StepLogs<'_> {
             steps.extend(page.items.into_iter().filter(is_selected));
             cursor = page.next_cursor;
             if cursor.is_none() {
-                steps.sort_by_cached_key(|step| (step.log_index, label(step)));
-                return Ok(steps);
+                break;
             }
         }
+        steps.sort_by_cached_key(|step| (step.log_index, label(step)));
+        let mut all = Vec::new();
+        for step in steps {
+            match &step.called_execution_id {
+                Some(callee) => all.extend(Self::called(&step, callee, client).await?),
+                None => all.push(step),
+            }
+        }
+        Ok(all)
+    }
+
+    /// The started executions of a step's call, named after the step.
+    async fn called(step: &Execution, callee: &str, client: &Client) -> Result<Vec<Execution>, Failure> {
+        // The call may have been refused, and the user may lack the right to read its task.
+        let callee = client.fetch::<Execution>(&Request::get(["api", "executions", callee])).await;
+        let Some(callee) = callee.ok().filter(|callee| callee.attempt > 0) else { return Ok(Vec::new()) };
+        let mut executions = match callee.is_workflow {
+            true => {
+                Box::pin(StepLogs { run: &callee.id, step: None, round: None, host: None }.started(client))
+                    .await?
+            }
+            false => vec![callee],
+        };
+        for execution in &mut executions {
+            execution.step =
+                Some(format!("{}/{}", label(step), label(execution)).trim_end_matches('/').to_owned());
+            execution.matrix = None;
+        }
+        Ok(executions)
     }
 
     /// Fails with the reason why the selected host, if any, has no output.

@@ -17,12 +17,13 @@ use serde_json::Value;
 
 use super::task::ResolvedTask;
 use crate::tasks::files::export::editable;
+use crate::tasks::files::export_portability::{predecessors, rename_predecessors};
 use crate::tasks::files::manifest::{parse, to_yaml};
 
 /// Opens a task in the editor and saves the result. Returns `None` if nothing changed.
 pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<ApiResponse>, Failure> {
     let present: WithJson<Task> = client.fetch(&Request::get(task.path(&[]))).await?;
-    let names = predecessors(client, &present).await;
+    let names = names_of_others(client, &present.json).await;
     let before = to_yaml(&editable(client, &present.json, &names).await)?;
     let file = std::env::temp_dir().join(format!("escapement-{}.yaml", system::fresh_id()));
     fs::write(&file, &before).map_err(|error| Failure::file("write", &file, &error))?;
@@ -51,12 +52,12 @@ pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<A
     Ok(Some(response))
 }
 
-/// The names of a task's predecessors by id, for those whose name is unambiguous.
-async fn predecessors<'a>(client: &Client, task: &'a Task) -> BTreeMap<&'a str, Value> {
+/// The names of a task's predecessors and of the tasks that it calls, by id, for those whose name is unambiguous.
+async fn names_of_others<'a>(client: &Client, task: &'a Value) -> BTreeMap<&'a str, Value> {
     let mut names = BTreeMap::new();
-    for id in &task.definition.trigger.tasks {
+    for id in predecessors(task) {
         if let Some(name) = unique_name(client, id).await {
-            names.insert(id.as_str(), name.into());
+            names.insert(id, name.into());
         }
     }
     names
@@ -73,11 +74,9 @@ async fn unique_name(client: &Client, id: &str) -> Option<String> {
 /// Replaces the displayed names with their ids, because names may have changed since and older nodes accept
 /// only ids.
 fn with_ids(mut task: Value, names: &BTreeMap<&str, Value>) -> Value {
-    for named in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
-        if let Some((id, _)) = names.iter().find(|(_, name)| **name == *named) {
-            *named = Value::from(*id);
-        }
-    }
+    rename_predecessors(&mut task, |written| {
+        Some((*names.iter().find(|(_, name)| *name == written)?.0).to_owned())
+    });
     task
 }
 

@@ -17,7 +17,7 @@ const PART_CHARS_MIN: usize = 4;
 
 /// A task reference as typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TaskRef(String);
+pub(crate) struct TaskRef(pub(crate) String);
 
 impl fmt::Display for TaskRef {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -20,6 +20,7 @@ use serde_json::value::RawValue;
 use super::task::ResolvedTask;
 use super::task_ref::id_of;
 use super::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
+use crate::executions::causes::causes_of;
 use crate::executions::logs::LogsOptions;
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
@@ -82,15 +83,17 @@ impl RunOptions {
         if !given.is_empty() {
             declared = client.fetch::<Task>(&Request::get(task.path(&[]))).await?.definition.parameters;
         }
-        let mut response = start(task, &declared, &given, client).await?;
+        let response = start(task, &declared, &given, client).await?;
         if !waits {
             return TaskOperation::Run.print(task, "", &response, screen);
         }
-        announce(&response)?;
-        response = self.await_end(response, client, screen).await?;
-        let execution: Execution = response.parse()?;
-        screen.response(&response, |execution: &Execution, _| outcome(execution))?;
-        if execution.status == Status::Succeeded { Ok(()) } else { Err(Failure::Reported) }
+        let logs = self.logs_of(&response)?;
+        wait_for(response, logs, client, screen).await
+    }
+
+    fn logs_of(&self, started: &ApiResponse) -> Result<Option<LogsOptions>, Failure> {
+        let id = started.parse::<Execution>()?.id.parse().map_err(Failure::stopped)?;
+        Ok(self.follow.then(|| LogsOptions::following(id)))
     }
 
     /// Starts all tasks before it waits for any. Each task gets the values that it declares.
@@ -126,11 +129,12 @@ impl RunOptions {
         for mut response in started {
             if waits {
                 announce(&response)?;
-                response = self.await_end(response, client, screen).await?;
+                let logs = self.logs_of(&response)?;
+                response = await_end(response, logs, client, screen).await?;
                 unsuccessful += usize::from(response.parse::<Execution>()?.status != Status::Succeeded);
             }
             match screen.output {
-                Output::Table => screen.response(&response, |execution: &Execution, _| outcome(execution))?,
+                Output::Table => print_outcome(&response, client, screen).await?,
                 Output::Json => outcomes.items.extend(RawValue::from_string(response.body)),
             }
         }
@@ -141,41 +145,65 @@ impl RunOptions {
             count => Err(Failure::stopped(format!("{count} of {} tasks {what}", tasks.len()))),
         }
     }
+}
 
-    /// Returns the execution once it has ended, after all of its retries.
-    async fn await_end(
-        &self,
-        mut latest: ApiResponse,
-        client: &Client,
-        screen: &mut Screen<'_>,
-    ) -> Result<ApiResponse, Failure> {
-        let id = latest.parse::<Execution>()?.id;
-        if self.follow {
-            match LogsOptions::following(id.parse().map_err(Failure::stopped)?).run(client, screen).await {
-                Ok(()) => {}
-                Err(failure @ Failure::Output(_)) => return Err(failure),
-                // The exit status is that of the execution, even if its output is restricted or lost.
-                Err(failure) => note(&format!("cannot follow the output: {}", visible(&failure.to_string()))),
-            }
-        }
-        let request = Request::get(["api", "executions", &id]);
-        let (mut interval, mut failed_polls) = (POLL_INTERVAL_MIN, 0);
-        while !has_ended(&latest.parse()?) {
-            tokio::time::sleep(interval).await;
-            interval = (interval * 2).min(POLL_INTERVAL_MAX);
-            match client.execute(&request).await {
-                Ok(response) => (latest, failed_polls) = (response, 0),
-                Err(failure) if is_transient(&failure) && failed_polls < FAILED_POLLS_MAX => {
-                    failed_polls += 1
-                }
-                Err(failure) => {
-                    note(&format!("stopped waiting; `escapement execution show {id}` shows how it ends"));
-                    return Err(failure);
-                }
-            }
-        }
-        Ok(latest)
+/// Waits for an execution, prints its outcome, and fails unless it has succeeded.
+pub(crate) async fn wait_for(
+    started: ApiResponse,
+    follow: Option<LogsOptions>,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    announce(&started)?;
+    let response = await_end(started, follow, client, screen).await?;
+    print_outcome(&response, client, screen).await?;
+    if response.parse::<Execution>()?.status == Status::Succeeded { Ok(()) } else { Err(Failure::Reported) }
+}
+
+async fn print_outcome(
+    response: &ApiResponse,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let execution: Execution = response.parse()?;
+    screen.response(response, |execution: &Execution, _| outcome(execution))?;
+    if screen.output == Output::Table && has_ended(&execution) && execution.status != Status::Succeeded {
+        screen.text(&causes_of(&execution.id, 10, 8, client).await)?;
     }
+    Ok(())
+}
+
+/// Returns the execution once it has ended, after all of its retries.
+async fn await_end(
+    mut latest: ApiResponse,
+    follow: Option<LogsOptions>,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<ApiResponse, Failure> {
+    let id = latest.parse::<Execution>()?.id;
+    if let Some(logs) = follow {
+        match logs.run(client, screen).await {
+            Ok(()) => {}
+            Err(failure @ Failure::Output(_)) => return Err(failure),
+            // The exit status is that of the execution, even if its output is restricted or lost.
+            Err(failure) => note(&format!("cannot follow the output: {}", visible(&failure.to_string()))),
+        }
+    }
+    let request = Request::get(["api", "executions", &id]);
+    let (mut interval, mut failed_polls) = (POLL_INTERVAL_MIN, 0);
+    while !has_ended(&latest.parse()?) {
+        tokio::time::sleep(interval).await;
+        interval = (interval * 2).min(POLL_INTERVAL_MAX);
+        match client.execute(&request).await {
+            Ok(response) => (latest, failed_polls) = (response, 0),
+            Err(failure) if is_transient(&failure) && failed_polls < FAILED_POLLS_MAX => failed_polls += 1,
+            Err(failure) => {
+                note(&format!("stopped waiting; `escapement execution show {id}` shows how it ends"));
+                return Err(failure);
+            }
+        }
+    }
+    Ok(latest)
 }
 
 /// Values that the task does not declare are sent too, so that the node names them.

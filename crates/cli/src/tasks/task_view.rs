@@ -14,6 +14,8 @@ use escapement_responses::received::{Task, TriggerFields};
 use escapement_responses::tasks::task::TaskLoan;
 use serde_json::json;
 
+use super::files::export_portability::steps_of;
+
 /// Maximum number of name lookups, one request each. Further tasks are shown by id.
 const LOOKUPS_MAX: usize = 100;
 
@@ -22,15 +24,18 @@ const LOOKUPS_MAX: usize = 100;
 pub(crate) struct Names(BTreeMap<String, String>);
 
 impl Names {
-    /// Looks up the names of the tasks' predecessors.
+    /// Looks up the names of the tasks' predecessors, and of the tasks that they call.
     ///
     /// # Errors
     /// [`Failure`] if a response cannot be read.
     pub(crate) async fn look_up(tasks: &[Task], client: &Client) -> Result<Self, Failure> {
         let entry = |task: &Task| (task.id.clone(), task.definition.name.clone());
         let mut names: BTreeMap<String, String> = tasks.iter().map(entry).collect();
-        let predecessors = tasks.iter().flat_map(|task| &task.definition.trigger.tasks);
-        let missing: BTreeSet<&String> = predecessors.filter(|id| !names.contains_key(*id)).collect();
+        let predecessors = tasks.iter().flat_map(|task| &task.definition.trigger.tasks).map(String::as_str);
+        let steps = tasks.iter().flat_map(|task| steps_of(&task.definition.action));
+        let called = steps.filter_map(|(_, step)| step["call"]["task"].as_str());
+        let missing: BTreeSet<&str> =
+            predecessors.chain(called).filter(|id| !names.contains_key(*id)).collect();
         for id in missing.into_iter().take(LOOKUPS_MAX) {
             match client.execute(&Request::get(["api", "scheduled-tasks", id])).await {
                 Ok(found) => names.extend([entry(&found.parse()?)]),
@@ -115,6 +120,9 @@ fn trigger(trigger: &TriggerFields, names: &Names) -> String {
             let start = trigger.start.as_ref().map(|start| format!(" from {start}")).unwrap_or_default();
             format!("rrule {rule}{start} {}", trigger.timezone)
         }
+        "schedules" => {
+            Vec::from_iter(trigger.schedules.iter().map(|part| self::trigger(part, names))).join("; ")
+        }
         "interval" => format!("every {}", trigger.every),
         "once" => format!("once at {}", trigger.at),
         "event" => format!("event {}", trigger.name),
@@ -174,8 +182,11 @@ pub(crate) fn sheet(task: &Task, names: &Names, monitor: Option<&Monitor>, zone:
     if steps.is_empty() {
         sheet.line("action", json_text(&definition.action));
     }
-    for (name, step) in &steps {
-        sheet.line("step", format!("{name} {}", json_text(step)));
+    for (name, mut step) in steps {
+        if let Some(called) = step["call"]["task"].as_str().and_then(|id| names.0.get(id)) {
+            step["call"]["task"] = called.as_str().into();
+        }
+        sheet.line("step", format!("{name} {}", json_text(&step)));
     }
     let minimal = minimal_fields(&json!({ "hosts": definition.hosts }), &json!({ "hosts": null }));
     sheet.line("hosts", or_empty(&minimal.get("hosts")));

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::arguments::listing::ListOptions;
+use crate::executions::execution_ref::execution_instead_of_task;
 use crate::tasks::task_ref::{TaskRef, find_any};
 
 const EXAMPLES: &str = "Examples:
@@ -99,13 +100,11 @@ fn parse_digest(text: &str) -> Result<Hash, String> {
 }
 
 impl ApprovalName {
-    fn as_id(&self) -> Option<ExecutionId> {
-        self.target.to_string().parse().ok()
-    }
-
     /// The id of the one approval that it selects.
     async fn find(&self, client: &Client) -> Result<String, Failure> {
-        if let Some(id) = self.as_id().filter(|id| id.is_step()) {
+        let specific = execution_instead_of_task(&self.target, client).await?;
+        let id: Option<ExecutionId> = specific.or(self.target.0.parse().ok());
+        if let Some(id) = id.filter(|id| id.is_step()) {
             if self.step.is_some() {
                 return Err(Failure::Usage(
                     "--step requires a run or a task, but this is the id of a step".into(),
@@ -114,11 +113,11 @@ impl ApprovalName {
             return Ok(id.to_string());
         }
         let list = || Request::get(["api", "approvals"]);
-        let mut waiting: Vec<Approval> = match self.as_id() {
+        let mut waiting: Vec<Approval> = match id {
             Some(run) => client.fetch_all(&list().query("run_id", Some(run))).await?,
             None => Vec::new(),
         };
-        if waiting.is_empty() {
+        if waiting.is_empty() && specific.is_none() {
             let task = self.target.find(client).await?;
             waiting = client.fetch_all(&list().query("task_id", Some(task))).await?;
         }

@@ -4,25 +4,31 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_time};
-use escapement_client::table::{Narrow, Sheet, Table, shortened};
+use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::ExecutionId;
+use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
 use serde_json::json;
 
-use crate::executions::execution::{Status, parse_execution};
+use crate::arguments::completion::task_names;
+use crate::executions::causes::causes_of;
+use crate::executions::execution::Status;
+use crate::executions::execution_ref::ExecutionRef;
+use crate::executions::logs::LogsOptions;
+use crate::tasks::task_run::{POLL_INTERVAL_MAX, wait_for};
 
 const EXAMPLES: &str = "Examples:
-  escapement run show ID
+  escapement run show release#412        a run by its number; `release` alone is the latest
   escapement run show ID --step test --status failed    the failed items of a matrix
   escapement run retry ID                 resume from the failed steps; successful steps do not run again
   escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
-  escapement run cancel ID                cancel unfinished steps and start no more, except `always` steps
+  escapement run cancel ID                cancel unfinished steps and start no more, except `always` and `finally` steps
   escapement execution list --run ID
 
 The execution of a workflow is a run, whose steps are executions too.
@@ -47,6 +53,12 @@ pub(crate) enum RunCommand {
         /// Repeat this step of a workflow and those that follow it, even if they succeeded
         #[arg(long, value_name = "STEP")]
         from: Option<String>,
+        /// Wait until the run ends, and exit with 0 only if it succeeded
+        #[arg(long)]
+        wait: bool,
+        /// As --wait, and print the output of the repeated steps meanwhile
+        #[arg(long)]
+        follow: bool,
     },
 }
 
@@ -71,10 +83,9 @@ pub(crate) struct ShowOptions {
 
 impl ShowOptions {
     async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let id = self.run.id.to_string();
+        let id = self.run.id.find(client).await?.to_string();
         let Some(step) = &self.step else {
-            let response = client.execute(&Request::get(["api", "runs", &id])).await?;
-            return screen.response(&response, sheet);
+            return show(&id, client, screen).await;
         };
         let request = Request::get(["api", "runs", &id, "steps", step, "items"])
             .query("status", self.status.as_ref().map(value_name))
@@ -87,9 +98,9 @@ impl ShowOptions {
 /// Selects a run.
 #[derive(Debug, Args)]
 pub(crate) struct RunName {
-    /// The run's id, which is the id of its first execution
-    #[arg(value_name = "ID", value_parser = parse_execution)]
-    id: ExecutionId,
+    /// The run: the id of its first execution or the beginning of it, TASK#NUMBER, or a task for its latest run
+    #[arg(value_name = "ID", add = task_names())]
+    id: ExecutionRef,
 }
 
 impl RunName {
@@ -101,14 +112,71 @@ impl RunName {
         client: &Client,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
-        let request = Request::post(["api", "runs", &self.id.to_string(), action]).with_fresh_key()?;
-        let request = match from {
-            Some(step) => request.json(&json!({ "from": step }))?,
-            None => request,
-        };
-        let response = client.execute(&request).await?;
-        screen.confirmation(&response, &format!("run {} {outcome}", self.id))
+        let request = action_request(&self.id.find(client).await?.to_string(), action, from)?;
+        screen.confirmation(&client.execute(&request).await?, &format!("run {} {outcome}", self.id))
     }
+
+    async fn retry_and_wait(
+        &self,
+        from: Option<&str>,
+        follow: bool,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let id = self.id.find(client).await?;
+        let own = Request::get(["api", "executions", &id.to_string()]);
+        let before: Execution = client.fetch(&own).await?;
+        let mut run: Run = client.fetch(&action_request(&id.to_string(), "retry", from)?).await?;
+        if run.steps.iter().filter(|step| step.name.is_none()).count() <= 1 {
+            let logs = follow.then(|| LogsOptions::following(id).of_attempt(before.attempt + 1));
+            return wait_for(client.execute(&own).await?, logs, client, screen).await;
+        }
+        // The tasks of a chain have executions of their own.
+        let mut followed = Vec::new();
+        while run.finished_at.is_none() {
+            let open =
+                run.steps.iter().filter(|step| follow && step.name.is_none() && step.finished_at.is_none());
+            match open
+                .filter_map(|step| step.execution_id.as_ref()?.parse().ok())
+                .find(|id| !followed.contains(id))
+            {
+                Some(execution) => {
+                    followed.push(execution);
+                    LogsOptions::following(execution).run(client, screen).await?;
+                }
+                None => tokio::time::sleep(POLL_INTERVAL_MAX / 4).await,
+            }
+            run = client.fetch(&Request::get(["api", "runs", &run.id])).await?;
+        }
+        show(&run.id, client, screen).await?;
+        if run.status.as_str() == "succeeded" { Ok(()) } else { Err(Failure::Reported) }
+    }
+}
+
+fn action_request(run: &str, action: &str, from: Option<&str>) -> Result<Request, Failure> {
+    let request = Request::post(["api", "runs", run, action]).with_fresh_key()?;
+    match from {
+        Some(step) => request.json(&json!({ "from": step })),
+        None => Ok(request),
+    }
+}
+
+/// Prints a run, with the causes of its failures before its steps.
+async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    let response = client.execute(&Request::get(["api", "runs", id])).await?;
+    if screen.output == Output::Json {
+        return screen.line(response.body.trim_end());
+    }
+    let run: Run = response.parse()?;
+    let first: Option<Execution> = client.fetch(&Request::get(["api", "executions", id])).await.ok();
+    let mut causes = causes_of(id, 10, 8, client).await;
+    for step in run.steps.iter().filter(|step| step.name.is_none() && step.error.is_some()) {
+        if let Some(execution) = step.execution_id.as_ref().filter(|execution| *execution != id) {
+            let heading = format!("{}: {}", or_empty(&step.task_name), or_empty(&step.error));
+            causes += &format!("  {}\n{}", visible(&heading), causes_of(execution, 10, 8, client).await);
+        }
+    }
+    screen.formatted(&sheet(&run, first.as_ref(), &causes, screen.zone))
 }
 
 impl RunCommand {
@@ -116,15 +184,22 @@ impl RunCommand {
         match self {
             Self::Show(options) => options.run(client, screen).await,
             Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
-            Self::Retry { run, from } => {
+            Self::Retry { run, from, wait, follow } if wait || follow => {
+                run.retry_and_wait(from.as_deref(), follow, client, screen).await
+            }
+            Self::Retry { run, from, .. } => {
                 run.send_action("retry", from.as_deref(), "is being retried", client, screen).await
             }
         }
     }
 }
 
-fn sheet(run: &Run, zone: Zone) -> String {
+fn sheet(run: &Run, first: Option<&Execution>, causes: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
+    if let Some(first) = first {
+        sheet.line("run", first.run_label());
+        sheet.line("title", or_empty(&first.title));
+    }
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
     sheet.line("status", run.status.as_str());
@@ -132,6 +207,9 @@ fn sheet(run: &Run, zone: Zone) -> String {
     sheet.line("finished", exact_time(&run.finished_at, zone));
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
     let mut text = sheet.to_string();
+    if !causes.is_empty() {
+        text = format!("{text}\nwhy it failed:\n{causes}");
+    }
     if !of_workflow.is_empty() {
         text = format!("{text}\n{}", workflow_steps(of_workflow, zone));
     }
@@ -158,7 +236,8 @@ fn workflow_steps(steps: &[Step], zone: Zone) -> String {
         Narrow::Cut("NEEDS"),
     ]);
     for step in steps {
-        let detail = step.error.clone().or_else(|| step.reason.clone());
+        let called = || step.called_execution_id.as_ref().map(|id| format!("calls {id}"));
+        let detail = step.error.clone().or_else(|| step.reason.clone()).or_else(called);
         table.row([
             or_empty(&step.name),
             if step.needs.is_empty() { "-".into() } else { step.needs.join(", ") },

@@ -7,14 +7,14 @@ use escapement_security::Permission::{
 };
 
 use crate::monitor::{self, ping_url};
-use crate::{approvals, artifacts, hosts, incidents, run_steps, test_results, timers};
+use crate::{approvals, artifacts, hosts, incidents, test_results, timers, workflow_run};
 
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/tests", test_results::of_task, session_on_tasks(Read)),
     page!(GET "/executions/{id}/tests", test_results::of_execution, session_on_tasks(Read)),
     page!(GET "/executions/{id}/artifacts", artifacts::list, session_on_tasks(Read)),
     page!(GET "/executions/{id}/artifacts/content", artifacts::download, session_on_tasks(Read)),
-    page!(POST "/executions/{id}/steps/{step}/retry", run_steps::retry_from, session_on_tasks(OperateTasks)),
+    page!(POST "/executions/{id}/steps/{step}/retry", workflow_run::retry::retry_from, session_on_tasks(OperateTasks)),
     page!(GET "/approvals", approvals::list, session_on_tasks(Read)),
     page!(GET "/approvals/{id}", approvals::show, session_on_tasks(Read)),
     page!(POST "/approvals/{id}/approve", approvals::approve, session_on_tasks(Read)),

@@ -26,27 +26,27 @@ const DETAIL_BYTES_MAX: usize = 400;
 /// Shorter waits for a worker are not listed.
 const WAIT_MIN: Span = Span(1_000);
 
-pub(super) struct HistoryEntry {
+pub(crate) struct HistoryEntry {
     instant: Timestamp,
-    pub(super) at: DisplayTime,
-    pub(super) heading: String,
+    pub(crate) at: DisplayTime,
+    pub(crate) heading: String,
     /// The rest of the sentence, with its leading space or colon.
-    pub(super) detail: String,
+    pub(crate) detail: String,
 }
 
 #[derive(Default)]
-pub(super) struct ExecutionHistory {
-    pub(super) entries: Vec<HistoryEntry>,
+pub(crate) struct ExecutionHistory {
+    pub(crate) entries: Vec<HistoryEntry>,
     /// Whether entries were left out or shortened.
-    pub(super) is_abridged: bool,
+    pub(crate) is_abridged: bool,
     /// Whether some of the task's events during the execution were not read.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
     /// The position in the unabridged history.
-    pub(super) pager: Option<Pager>,
+    pub(crate) pager: Option<Pager>,
 }
 
 impl ExecutionHistory {
-    pub(super) async fn of(visitor: &Visitor, row: &ExecutionRow, is_full: bool) -> Self {
+    pub(crate) async fn of(visitor: &Visitor, row: &ExecutionRow, is_full: bool) -> Self {
         let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
         let events = TaskEventReader { service: &visitor.call.service, caller, task: row.task };
         // The output must stay readable when the events were pruned or are damaged.
@@ -93,6 +93,7 @@ fn add_start(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut(Timest
         Occurrence::Event(_) => ("Fired", format!(" when an event was published{}", by.unwrap_or_default())),
         Occurrence::Backfill { .. } => ("Started", " by a backfill".into()),
         Occurrence::Step { .. } => ("Started", " by its workflow".into()),
+        Occurrence::Called { .. } => ("Started", " by a step that calls its task".into()),
         Occurrence::Monitor { .. } => ("Recorded", " by its monitor".into()),
         Occurrence::Timer { .. } => {
             ("Fired", format!(" by the timer `{}`", row.timer_key().unwrap_or_default()))

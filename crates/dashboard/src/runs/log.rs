@@ -10,7 +10,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
 use escapement_service::ServiceError;
-use escapement_service::read_models::{ExecutionRow, Outcome, OutputLine};
+use escapement_service::read_models::{ExecutionRow, LineStream, Outcome, OutputLine};
 use futures::{StreamExt as _, stream};
 
 use super::log_reader::{LineBatch, LogReader};
@@ -41,14 +41,14 @@ enum WindowAnchor {
 const END: WindowAnchor = WindowAnchor::To(usize::MAX);
 
 /// The part of a log that a URL asks for.
-pub(super) struct LogRequest {
+pub(crate) struct LogRequest {
     attempt: Option<u32>,
     anchor: Option<WindowAnchor>,
     search: String,
 }
 
 impl LogRequest {
-    pub(super) fn read(parameters: &mut Parameters) -> Self {
+    pub(crate) fn read(parameters: &mut Parameters) -> Self {
         let mut number = |name| usize::try_from(parameters.number(name, 1..=u64::from(u32::MAX))?).ok();
         let anchor = number("line")
             .map(WindowAnchor::Around)
@@ -62,44 +62,51 @@ impl LogRequest {
         Self { attempt: requested_attempt(parameters), anchor, search }
     }
 
-    pub(super) fn is_search(&self) -> bool {
+    pub(crate) fn is_search(&self) -> bool {
         !self.search.is_empty()
     }
 }
 
-fn requested_attempt(parameters: &mut Parameters) -> Option<u32> {
+pub(crate) fn requested_attempt(parameters: &mut Parameters) -> Option<u32> {
     u32::try_from(parameters.number("attempt", 1..=u64::from(u32::MAX))?).ok()
 }
 
-pub(super) struct NumberedLine {
-    pub(super) number: usize,
-    pub(super) time: String,
+pub(crate) struct NumberedLine {
+    pub(crate) number: usize,
+    pub(crate) time: String,
     /// Already escaped.
-    pub(super) html: String,
+    pub(crate) html: String,
+}
+
+impl NumberedLine {
+    pub(crate) fn names_error(&self) -> bool {
+        let text = self.html.to_lowercase();
+        ["error", "fail", "fatal", "panic"].iter().any(|word| text.contains(word))
+    }
 }
 
 /// The data of `log_view.html`.
-pub(super) struct LogView {
+pub(crate) struct LogView {
     /// The path of the page that shows it.
-    pub(super) page: String,
+    pub(crate) page: String,
     /// That path with the attempt and the search, to which links append a position.
-    pub(super) address: String,
-    pub(super) attempt: u32,
+    pub(crate) address: String,
+    pub(crate) attempt: u32,
     /// The attempts that have a tab.
-    pub(super) attempts: Vec<u32>,
-    pub(super) attempt_count: usize,
-    pub(super) search: String,
-    pub(super) lines: VecDeque<NumberedLine>,
+    pub(crate) attempts: Vec<u32>,
+    pub(crate) attempt_count: usize,
+    pub(crate) search: String,
+    pub(crate) lines: VecDeque<NumberedLine>,
     /// The number of the linked line, or 0.
-    pub(super) linked: usize,
+    pub(crate) linked: usize,
     /// The line at which the previous window ends, if there is one.
-    pub(super) earlier: Option<usize>,
+    pub(crate) earlier: Option<usize>,
     /// The line at which the next window starts, if there is one.
-    pub(super) later: Option<usize>,
+    pub(crate) later: Option<usize>,
     /// The result of the search, or why the requested line is not shown.
-    pub(super) finding: String,
-    pub(super) opens_at_end: bool,
-    pub(super) is_live: bool,
+    pub(crate) finding: String,
+    pub(crate) opens_at_end: bool,
+    pub(crate) is_live: bool,
 }
 
 /// The matching lines nearest to an anchor.
@@ -173,13 +180,17 @@ pub(crate) async fn last_lines(
     count: usize,
 ) -> Result<Vec<OutputLine>, ServiceError> {
     let reader = LogReader::new(visitor, row, row.attempt, usize::MAX);
-    let lines = NearbyLines::read(reader, usize::MAX, "").await?.before;
+    let mut lines = NearbyLines::read(reader, usize::MAX, "").await?.before;
+    // The node's own notes repeat the error, and would displace the program's last words.
+    if lines.iter().any(|(_, line)| line.stream != LineStream::System) {
+        lines.retain(|(_, line)| line.stream != LineStream::System);
+    }
     let skipped = lines.len().saturating_sub(count);
     Ok(lines.into_iter().skip(skipped).map(|(_, line)| line).collect())
 }
 
 impl LogView {
-    pub(super) async fn of(
+    pub(crate) async fn of(
         visitor: &Visitor,
         row: &ExecutionRow,
         request: &LogRequest,
@@ -228,8 +239,21 @@ impl LogView {
         })
     }
 
+    /// The last lines of an attempt, by default of the last one.
+    pub(crate) async fn end_of(
+        visitor: &Visitor,
+        row: &ExecutionRow,
+        attempt: Option<u32>,
+        lines: usize,
+    ) -> Result<Self, PageError> {
+        let request = LogRequest { attempt, anchor: Some(END), search: String::new() };
+        let mut view = Self::of(visitor, row, &request, String::new()).await?;
+        view.lines.drain(..view.lines.len().saturating_sub(lines));
+        Ok(view)
+    }
+
     /// Halves the window, keeping the line at which it opens. Returns false if it is too small for that.
-    pub(super) fn shrink(&mut self) -> bool {
+    pub(crate) fn shrink(&mut self) -> bool {
         let kept = self.lines.len().div_ceil(2);
         if kept < 2 {
             return false;
@@ -246,12 +270,12 @@ impl LogView {
     }
 
     /// Whether the attempt has no output and none is expected.
-    pub(super) fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.lines.is_empty() && self.earlier.is_none() && self.search.is_empty() && !self.is_live
     }
 
     /// Whether the window holds a whole log that is not empty.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         !self.lines.is_empty() && self.earlier.is_none() && self.later.is_none() && self.search.is_empty()
     }
 }

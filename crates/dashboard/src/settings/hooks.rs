@@ -6,7 +6,7 @@ use escapement_service::hooks::HookView;
 use escapement_service::hooks::input::{MASK, hook};
 use serde_json::{Value, json};
 
-use super::form::Control::{Credential, Lines, Select, Text};
+use super::form::Control::{Credential, Labels, Lines, Select, Text};
 use super::form::{Field, Section};
 use super::{Change, Kind, Outcome, OutcomePage, Setting, parse, take_text};
 use crate::confirm::Confirmation;
@@ -28,6 +28,8 @@ impl Setting for Hooks {
         let senders = [
             ("github", "GitHub"),
             ("gitlab", "GitLab"),
+            ("bitbucket", "Bitbucket"),
+            ("slack", "Slack"),
             ("stripe", "Stripe"),
             ("standard", "Standard Webhooks"),
             ("none", "None: anyone with the URL"),
@@ -46,6 +48,9 @@ impl Setting for Hooks {
                 .required(),
             Field::new(Lines, "types", "Accepted event types")
                 .hint("One per line, such as `push`. If empty, all."),
+            Field::new(Text, "sender", "Field that names the sender")
+                .hint("Such as `/sender/login`. That person counts as a requester, and cannot approve with `not_requester`."),
+            Field::new(Labels, "subjects", "Subjects of senders").hint("One `name=subject` per line, where they differ."),
         ];
         vec![Section::new("Hook", sender), Section::new("Event", event)]
     }

@@ -70,23 +70,25 @@ const fn folded(folded_title: &'static str, folded: &'static [&'static [Field]])
     Section { title: "", selector: "", kinds: &[], main: &[], folded_title, folded }
 }
 
-const fn actions(last: (&'static str, &'static str)) -> [(&'static str, &'static str); 7] {
-    [
-        ("shell", "runs a command"),
-        ("process", "runs a program"),
-        ("container", "runs a container"),
-        ("http", "calls a URL"),
-        ("queue", "puts work in a queue"),
-        ("builtin", "built-in operation"),
-        last,
-    ]
-}
+/// The kinds of actions: those of a task end before the last two, and those of a step begin after the first.
+const ACTIONS: &[(&str, &str)] = &[
+    ("workflow", "runs a workflow"),
+    ("shell", "runs a command"),
+    ("process", "runs a program"),
+    ("container", "runs a container"),
+    ("http", "calls a URL"),
+    ("queue", "puts work in a queue"),
+    ("builtin", "built-in operation"),
+    ("approval", "waits for approval"),
+    ("call", "calls a task"),
+];
 
 const TRIGGERS: &[(&str, &str)] = &[
     ("cron", "cron schedule"),
     ("interval", "fixed interval"),
     ("once", "once"),
     ("rrule", "recurrence rule"),
+    ("schedules", "several schedules"),
     ("event", "on an event"),
     ("after", "after other tasks"),
     ("timer", "on timers"),
@@ -95,7 +97,7 @@ const TRIGGERS: &[(&str, &str)] = &[
 const ACTION_SECTION: Section = Section {
     title: "Action",
     selector: "action",
-    kinds: &actions(("workflow", "runs a workflow")),
+    kinds: ACTIONS.split_at(ACTIONS.len() - 2).0,
     main: ACTION,
     ..folded("More action options", &[ACTION_OPTIONS])
 };
@@ -122,7 +124,7 @@ pub(super) const TASK: &[Section] = &[
 ];
 
 pub(super) const STEP: &[Section] = &[
-    Section { title: "Step action", kinds: &actions(("approval", "waits for approval")), ..ACTION_SECTION },
+    Section { title: "Step action", kinds: ACTIONS.split_at(1).1, ..ACTION_SECTION },
     Section {
         title: "Step order",
         main: STEP_ORDER,
@@ -134,7 +136,11 @@ pub(super) const STEP: &[Section] = &[
 const PROCESSES: &str = "shell process";
 const PROGRAMS: &str = "shell process container";
 
-const GENERAL: &[Field] = &[field("name", Text, "Name", ""), field("description", Script, "Description", "")];
+const GENERAL: &[Field] = &[
+    field("name", Text, "Name", ""),
+    field("description", Script, "Description", ""),
+    field("title", Text, "Title of each run", "Optional, such as `{{parameters.commit}}`"),
+];
 
 const ACTION: &[Field] = &[
     field("action.shell", Script, "Command", "Runs in `/bin/sh`").of("shell"),
@@ -149,6 +155,9 @@ const ACTION: &[Field] = &[
     field("action.operation", Choice("noop housekeeping backup report"), "Operation", "").of("builtin"),
     field("action.parameters", Yaml, "Operation settings", "YAML, such as `directory: /backups`")
         .of("builtin"),
+    field("call.task", Text, "Called task", "Its name or id").of("call"),
+    field("call.parameters", Yaml, "Its parameters", "YAML, such as `commit: \"{{parameters.commit}}\"`")
+        .of("call"),
     field("approval.role", Text, "Approver's role", "Default: anyone who may operate the task")
         .of("approval"),
     field("approval.expires", Text, "Expires after", "Default: never").of("approval"),
@@ -187,6 +196,13 @@ const TRIGGER: &[Field] = &[
     field("trigger.anchor", Time, "Counted from", "Default: the task's creation").of("interval"),
     field("trigger.at", Time, "Time", "`in 30m`, `tomorrow at 9:00` or `2027-01-31 08:00`").of("once"),
     field("trigger.if_past", Choice("refuse run"), "If the time has passed", "").of("once"),
+    field(
+        "trigger.schedules",
+        Yaml,
+        "Schedules",
+        "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`",
+    )
+    .of("schedules"),
     field("trigger.name", Text, "Event name", "Such as `order.paid`").of("event"),
     field("trigger.filter", Yaml, "Payload filter", "YAML, such as `/branch: main`").of("event"),
     field("trigger.tasks", Lines, "Preceding tasks", "One name or id per line").of("after"),
@@ -296,6 +312,7 @@ const ORGANIZATION: &[Field] = &[
 const STEP_ORDER: &[Field] = &[
     field("needs", Words, "Needs", "The steps that must end first, separated by commas"),
     field("when", Choice("succeeded failed always"), "Runs on their outcome", ""),
+    field("finally", Flag, "Runs last, on the outcome of the run", ""),
 ];
 
 const STEP_OPTIONS: &[Field] = &[

@@ -1,14 +1,8 @@
-//! Writes and reads the YAML of the task form, and finds the line of a field.
-//!
-//! Invariant: written text is read back as the same value, also after a browser has submitted it.
+//! Reads the YAML of the task form, and finds the line of a field.
 
+pub(super) use escapement_formats::yaml::write;
 use escapement_formats::{json, yaml};
 use serde_json::Value;
-
-/// The keys that come first in a mapping. The others follow in alphabetical order.
-const LEADING_KEYS: [&str; 7] = ["type", "name", "description", "trigger", "needs", "action", "steps"];
-const RESERVED_WORDS: [&str; 10] =
-    ["true", "false", "null", "yes", "no", "on", "off", "nan", "inf", "infinity"];
 
 /// Reads one document. An error has its line, from 1.
 pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
@@ -28,71 +22,6 @@ pub(super) fn read(text: &str) -> Result<Value, (usize, String)> {
         return Err((separator.map_or(1, |index| index + 2), "only one document is allowed".into()));
     }
     Ok(parsed.documents.pop().unwrap_or_default())
-}
-
-pub(super) fn write(value: &Value) -> String {
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            let mut fields: Vec<_> = fields.iter().collect();
-            fields.sort_by_key(|(name, _)| {
-                LEADING_KEYS.iter().position(|key| key == name).unwrap_or(usize::MAX)
-            });
-            let entry = |(name, value): (&String, &Value)| match is_block(value) {
-                true => format!("{}:\n{}", scalar(name), indented(&write(value))),
-                false => format!("{}: {}", scalar(name), write(value)),
-            };
-            fields.into_iter().map(entry).collect()
-        }
-        Value::Array(items) if !items.is_empty() => {
-            items.iter().map(|item| format!("- {}", indented(&write(item)).trim_start())).collect()
-        }
-        Value::String(text) if fits_literal(text) => {
-            format!("|{}\n{}", if text.ends_with('\n') { "" } else { "-" }, indented(text))
-        }
-        Value::String(text) => scalar(text) + "\n",
-        other => format!("{other}\n"),
-    }
-}
-
-fn is_block(value: &Value) -> bool {
-    value.as_object().is_some_and(|fields| !fields.is_empty()) || value.get(0).is_some()
-}
-
-fn indented(text: &str) -> String {
-    text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
-}
-
-fn needs_escape(letter: char) -> bool {
-    letter.is_control() || matches!(letter, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
-}
-
-fn fits_literal(text: &str) -> bool {
-    let body = text.strip_suffix('\n').unwrap_or(text);
-    body.contains('\n')
-        && body.trim() == body
-        && !body.contains(|letter| letter != '\n' && needs_escape(letter))
-}
-
-fn scalar(text: &str) -> String {
-    let is_duration =
-        text.starts_with(|first| matches!(first, '1'..='9')) && text.ends_with(['s', 'm', 'h', 'd']);
-    let is_plain = (is_duration || text.starts_with(|first: char| first.is_alphabetic() || first == '/'))
-        && text.trim() == text
-        && !text.ends_with(':')
-        && !text.contains(": ")
-        && !text.contains(|letter| letter == '#' || needs_escape(letter))
-        && !RESERVED_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text));
-    if is_plain {
-        return text.to_owned();
-    }
-    let mut quoted = String::new();
-    for letter in Value::from(text).to_string().chars() {
-        match needs_escape(letter) {
-            true => quoted.push_str(&format!("\\u{:04x}", u32::from(letter))),
-            false => quoted.push(letter),
-        }
-    }
-    quoted
 }
 
 /// The line, from 1, of the value at a JSON Pointer, or of its closest ancestor that begins a line.

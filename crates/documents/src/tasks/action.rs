@@ -16,7 +16,7 @@ use super::container::{self, ContainerMount, ImagePull};
 use super::program::{self, PATH_BYTES_MAX, is_program};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
-use super::{ValidationContext, http_call, names};
+use super::{TaskNames, ValidationContext, http_call, names};
 
 /// The allowed lengths of a report's period.
 pub const REPORT_PERIODS: RangeInclusive<Span> = Span::hours(1)..=Span::hours(92 * 24);
@@ -241,16 +241,21 @@ impl Encode<domain::Action> for Action {
 pub(super) fn read_of_task(
     task: &mut Fields<'_>,
     context: &ValidationContext<'_>,
+    names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
+    let finally = task.take("finally");
     let Some(steps) = task.take("steps") else {
-        return read(&task.required("action", errors)?, context, errors);
+        if let Some(finally) = finally {
+            errors.add(&finally.pointer, "`finally` requires `steps`; make the action a step");
+        }
+        return read(&task.required("action", errors)?, context, names, errors);
     };
     if task.take("action").is_some() {
         errors.add(&steps.pointer, "`steps` replaces `action`: leave one of them out");
         return None;
     }
-    steps::read(&steps, context, errors)
+    steps::read(&steps, finally.as_ref(), context, names, errors)
 }
 
 /// Reads the action of a step.
@@ -264,12 +269,13 @@ pub(super) fn read_of_step(
         errors.add(field.pointer_to("type"), detail);
         return None;
     }
-    read(field, context, errors)
+    read(field, context, &TaskNames::new(), errors)
 }
 
 fn read(
     field: &Field<'_>,
     context: &ValidationContext<'_>,
+    names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
     let mut fields = field.object(errors)?;
@@ -282,7 +288,9 @@ fn read(
             .map(|container| domain::Action::Container(container, Since)),
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
-        "workflow" => fields.required("steps", errors).and_then(|field| steps::read(&field, context, errors)),
+        "workflow" => fields
+            .required("steps", errors)
+            .and_then(|field| steps::read(&field, None, context, names, errors)),
         other => {
             kind.unknown(other, "an action", &AVAILABLE, errors);
             return None;

@@ -47,16 +47,19 @@ request_body! {
         description: String = optional(description) or String::new(),
         /// The kind of work. Default: `generic`.
         kind: domain::Kind as Kind = optional(Field::word) or domain::Kind::default(),
-        /// When it runs.
+        /// When it runs. A request may have a list, which is short for a trigger of type `schedules`.
         trigger: task::trigger::Trigger as Trigger =
             required(|field, errors| trigger::read(field, context, task_names, errors)),
         /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
         /// them as `{{parameters.NAME}}`.
         #[schema(example = json!({ "database": { "type": "string", "enum": ["shop", "crm"], "default": "shop" } }))]
         parameters: BTreeMap<String, Parameter> as TaskParameters = optional(parameters::read) or BTreeMap::new(),
+        /// The title of each run, such as `{{parameters.commit}}`. It may refer to parameters.
+        #[schema(max_length = 256)]
+        title: Option<String> = optional(read::line(NAME_BYTES_MAX)),
         /// What it does. A request may have `steps` instead, which is short for an action of type `workflow`.
         action: task::action::Action as Action =
-            required_among(|fields, errors| action::read_of_task(fields, context, errors)),
+            required_among(|fields, errors| action::read_of_task(fields, context, task_names, errors)),
         /// Values to copy from the execution's cause into the action's JSON, as a map from target to source
         /// JSON Pointer. Only with a trigger of type `event` or `after`.
         #[schema(example = json!({ "/commit": "/event/payload/commit" }))]
@@ -146,6 +149,7 @@ impl TaskDefinition {
             kind: definition.kind,
             trigger: definition.trigger,
             parameters: definition.parameters,
+            title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
             hosts: definition.hosts,
@@ -216,6 +220,7 @@ impl TaskDefinition {
             notify: self.notify,
             author: None,
             parameters: self.parameters,
+            title: self.title,
         }
     }
 }

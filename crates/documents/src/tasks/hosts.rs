@@ -19,7 +19,7 @@ use utoipa::ToSchema;
 
 use super::enums::{IfOffline, RunOn};
 use super::names::{NAMES_ALLOWED, is_name};
-use super::{ProgramsOffered, ValidationContext, labels, steps_pointer};
+use super::{ProgramsOffered, ValidationContext, labels, step_pointer};
 
 /// The shortest `lost_after`. Anything shorter would expire during an ordinary election.
 pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
@@ -183,9 +183,13 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         );
         errors.add(format!("{}/hosts/names", task.pointer), detail);
     }
-    let all = format!("{}{}", task.pointer, steps_pointer(task.node));
     for step in steps {
-        check_step(step, definition, &format!("{all}/{}", step.name), errors);
+        check_step(
+            step,
+            definition,
+            &format!("{}{}", task.pointer, step_pointer(task.node, &step.name)),
+            errors,
+        );
     }
 }
 

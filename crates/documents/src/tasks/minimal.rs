@@ -31,7 +31,10 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     }
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
     fields.get_mut("per_key").into_iter().for_each(shorten);
-    fields.get_mut("trigger").into_iter().for_each(shorten);
+    if let Some(trigger) = fields.get_mut("trigger") {
+        trigger.get_mut("schedules").and_then(Value::as_array_mut).into_iter().flatten().for_each(shorten);
+        shorten(trigger);
+    }
     fields.get_mut("action").into_iter().for_each(shorten);
     if let Some(mut steps) =
         fields.get_mut("action").and_then(|action| action.get_mut("steps")).map(Value::take)
@@ -43,6 +46,23 @@ pub fn minimal_fields(task: &Value, defaults: &Value) -> Map<String, Value> {
     fields
 }
 
+/// Moves the `finally` steps of a [minimal](minimal_fields) document to the task's `finally`, as people write them.
+pub fn lift_finally(task: &mut Map<String, Value>) {
+    let mut last = Map::new();
+    if let Some(steps) = task
+        .get_mut("steps")
+        .and_then(Value::as_object_mut)
+        .filter(|it| it.values().any(|it| it["finally"] != true))
+    {
+        steps.retain(|name, step| {
+            let is_last = step.as_object_mut().and_then(|fields| fields.remove("finally")).is_some();
+            last.extend(is_last.then(|| (name.clone(), step.take())));
+            !is_last
+        });
+    }
+    task.extend((!last.is_empty()).then(|| ("finally".to_owned(), last.into())));
+}
+
 /// The steps of an action's document without default values, by name and in dependency order; none unless it is
 /// a workflow.
 #[must_use]
@@ -51,7 +71,11 @@ pub fn minimal_steps(action: &Value) -> Vec<(String, Value)> {
     let graph = steps.iter().map(|(name, step)| {
         let needs = step["needs"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let needs = needs.filter(|need| steps.contains_key(*need)).map(str::to_owned).collect();
-        Step { needs, ..Step::new(name, StepWork::Approval(Approval::default())) }
+        Step {
+            needs,
+            is_finally: step["finally"] == true,
+            ..Step::new(name, StepWork::Approval(Approval::default()))
+        }
     });
     let names: Vec<String> = match step_order::sorted(graph.collect()) {
         Ok(sorted) => sorted.into_iter().map(|step| step.name).collect(),
@@ -67,10 +91,14 @@ pub fn minimal_steps(action: &Value) -> Vec<(String, Value)> {
 
 fn shorten_step(step: &mut Value) {
     let Some(fields) = step.as_object_mut() else { return };
-    let default_values = json!({ "needs": [], "when": "succeeded", "if": {}, "matrix": {}, "resources": {} });
+    let when = if fields.contains_key("finally") { "always" } else { "succeeded" };
+    let default_values = json!({ "needs": [], "when": when, "if": {}, "matrix": {}, "resources": {} });
     fields.retain(|name, value| !value.is_null() && default_values.get(name) != Some(value));
     fields.get_mut("action").into_iter().for_each(shorten);
     fields.get_mut("hosts").into_iter().for_each(hosts::shorten);
+    if let Some(call) = fields.get_mut("call").and_then(Value::as_object_mut) {
+        call.retain(|_, value| *value != json!({}));
+    }
     if let Some(approval) = fields.get_mut("approval").and_then(Value::as_object_mut) {
         approval.retain(|_, value| !value.is_null() && *value != false);
     }

@@ -7,6 +7,7 @@
 //! replicated state, such as which calendars exist.
 
 mod action;
+mod call;
 mod container;
 mod definition;
 mod enums;
@@ -32,6 +33,7 @@ mod steps;
 mod tests;
 mod trigger;
 mod trigger_settings;
+mod unreachable_steps;
 mod warnings;
 
 use escapement_domain::identifier::TaskId;
@@ -50,8 +52,8 @@ pub use self::enums::Kind;
 pub use self::enums::State;
 pub use self::http_call::url_error;
 pub use self::minimal::defaults;
-pub use self::minimal::minimal_fields;
 pub use self::minimal::minimal_steps;
+pub use self::minimal::{lift_finally, minimal_fields};
 pub use self::names::WORKER_NAMES_ALLOWED;
 pub use self::names::calendars;
 pub use self::names::check_name;
@@ -70,7 +72,7 @@ pub use self::program::ProgramsOffered;
 pub use self::program::is_program;
 pub use self::rates::{parse_rate, read_rate};
 pub use self::steps::placed_actions;
-pub use self::steps::steps_pointer;
+pub use self::steps::{step_pointer, steps_pointer};
 pub use self::warnings::warnings;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};

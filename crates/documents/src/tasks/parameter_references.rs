@@ -99,6 +99,29 @@ fn opens_secret(text: &str) -> bool {
 }
 
 impl ReferenceScope<'_> {
+    /// Checks a title or a value of a call. The cluster substitutes their references, and records the result.
+    pub(super) fn check_template(&self, value: &Value, pointer: &str, errors: &mut ValidationErrors) {
+        visit_texts(value, pointer, &mut |text, place, is_key| {
+            if text.split("}}").any(opens_secret) {
+                errors.add(
+                    place,
+                    "this is recorded in plain text, so it cannot refer to a secret or an ID token",
+                );
+            }
+            for (range, reference) in value_references(text) {
+                let checked = if is_key {
+                    Err("a value cannot choose a name: write it out".into())
+                } else {
+                    self.check(reference)
+                };
+                if let Err(detail) = checked {
+                    errors.add(place, format!("`{}`: {detail}", shown(&text[range])));
+                    break;
+                }
+            }
+        });
+    }
+
     fn check(&self, reference: ValueReference<'_>) -> Result<(), String> {
         let Some(path) = reference.path() else {
             return Err("expected names and list indexes separated by dots, without spaces or filters".into());

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::hosts::HOST_AXIS;
 use super::parameter_references::{ReferenceScope, check_references};
-use super::{TaskNames, predecessors, step_order, steps_pointer};
+use super::{TaskNames, predecessors, step_order, step_pointer};
 
 const NAME_BYTES_MAX: usize = 64;
 const SCHEMA_BYTES_MAX: usize = 16 * 1024;
@@ -148,6 +148,10 @@ pub(super) fn check(
         }
     }
     let (parameters, steps) = (&definition.parameters, definition.action.steps());
+    if let Some(title) = &definition.title {
+        let scope = ReferenceScope { parameters, axes: Vec::new(), ancestors: Vec::new() };
+        scope.check_template(&title.as_str().into(), &task.pointer_to("title"), errors);
+    }
     if steps.is_empty() {
         let on_each_host = definition.has_steps();
         if !parameters.is_empty() || on_each_host {
@@ -157,16 +161,26 @@ pub(super) fn check(
         }
         return;
     }
-    let all = format!("{}{}", task.pointer, steps_pointer(task.node));
     let ancestors = step_order::ancestors(steps);
-    for (step, action) in steps.iter().filter_map(|step| Some((step, step.action()?))) {
+    for step in steps {
         let host = definition.hosts_of(step).filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
         let scope = ReferenceScope {
             parameters,
             axes: step.matrix.keys().map(String::as_str).chain(host).collect(),
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
         };
-        check_references(action, &scope, &format!("{all}/{}/action", step.name), errors);
+        let place = format!("{}{}", task.pointer, step_pointer(task.node, &step.name));
+        if let Some(action) = step.action() {
+            check_references(action, &scope, &format!("{place}/action"), errors);
+        }
+        for (name, value) in step.call().iter().flat_map(|call| &call.parameters) {
+            let value = serde_json::from_str(value).unwrap_or_default();
+            scope.check_template(
+                &value,
+                &format!("{place}/call/parameters/{}", escapement_formats::json::escaped(name)),
+                errors,
+            );
+        }
     }
 }
 

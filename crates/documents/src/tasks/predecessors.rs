@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::steps;
-use escapement_domain::limits::{AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX};
+use escapement_domain::limits::{AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX, WORKFLOW_STEPS_MAX};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::{Field, Node, ValidationErrors, escaped, shown};
@@ -20,10 +20,10 @@ pub fn written_name(task: Node<'_>) -> Option<String> {
     task.field("name")?.string()
 }
 
-/// The predecessor names in the trigger and the inputs of a document that has not been validated yet.
+/// The names of tasks in the trigger, the inputs and the calls of a document that has not been validated yet.
 pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     // Few tasks have predecessors, so skip parsing the others. A key may be written with escapes.
-    if !task.text().contains("tasks") && !task.text().contains("\\u") {
+    if !task.text().contains("tasks") && !task.text().contains("\"call\"") && !task.text().contains("\\u") {
         return Vec::new();
     }
     let tasks = task
@@ -36,7 +36,12 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
         .and_then(|inputs| serde_json::from_str(inputs.text()).ok())
         .unwrap_or_default();
     let sources = inputs.values().take(INPUTS_MAX).filter_map(|source| Some(source_task(source)?.0));
-    texts.chain(sources).filter(|text| text.parse::<TaskId>().is_err()).collect()
+    let steps =
+        [task.field("steps"), task.field("finally"), task.field("action").and_then(|it| it.field("steps"))];
+    let steps = steps.into_iter().flatten().filter(|steps| steps.text().len() <= 2 * DEFINITION_BYTES_MAX);
+    let steps = steps.filter_map(Node::entries).flatten().take(WORKFLOW_STEPS_MAX);
+    let called = steps.filter_map(|(_, step)| step.field("call")?.field("task")?.string());
+    texts.chain(sources).chain(called).filter(|text| text.parse::<TaskId>().is_err()).collect()
 }
 
 /// Splits an input's source such as `/tasks/build/result` into the task's id or name, and the rest.

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::workflow::Step;
 
-/// Sorts steps by their longest path from a step without needs, and then by name. Every need must be one of
-/// the steps.
+/// Sorts steps by their longest path from a step without needs, and then by name. `finally` steps come last.
+/// Every need must be one of the steps.
 ///
 /// # Errors
 /// A cycle: names of which each needs the next, and the last equals the first.
@@ -35,7 +35,9 @@ pub(super) fn sorted(steps: Vec<Step>) -> Result<Vec<Step>, Vec<String>> {
             sorted.extend(waiting.remove(name));
         }
     }
-    Ok(sorted)
+    let (last, mut first): (Vec<Step>, Vec<Step>) = sorted.into_iter().partition(|step| step.is_finally);
+    first.extend(last);
+    Ok(first)
 }
 
 /// Every remaining step needs another remaining one, so following needs returns to a step.
@@ -58,7 +60,7 @@ pub(super) fn ancestors(steps: &[Step]) -> BTreeMap<&str, BTreeSet<&str>> {
     let mut positions: BTreeMap<&str, usize> = BTreeMap::new();
     let mut flags: Vec<Vec<bool>> = Vec::with_capacity(steps.len());
     for step in steps {
-        let mut own = vec![false; steps.len()];
+        let mut own: Vec<bool> = steps.iter().map(|other| step.is_finally && !other.is_finally).collect();
         for need in step.needs.iter().filter_map(|need| positions.get(need.as_str())) {
             own.iter_mut().zip(&flags[*need]).for_each(|(own, inherited)| *own |= inherited);
             own[*need] = true;

@@ -22,10 +22,11 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::action::{self, Action};
+use super::call::{self, StepCall};
 use super::enums::StepWhen;
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
-use super::{ValidationContext, inputs, names, step_order};
+use super::{TaskNames, ValidationContext, inputs, names, step_order};
 
 /// Maximum length of the name of a step or of an axis, in bytes.
 const STEP_NAME_BYTES_MAX: usize = 64;
@@ -34,7 +35,7 @@ const AXES_MAX: usize = 16;
 const AXIS_EXPECTED: &str =
     "expected a list, or a reference to one such as `{{steps.plan.result.shards}}` or `{{parameters.hosts}}`";
 
-/// One step of a workflow. It has either `action` or `approval`.
+/// One step of a workflow. It has one of `action`, `approval` and `call`.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WorkflowStep {
     /// The steps that must end first.
@@ -71,6 +72,12 @@ pub(crate) struct WorkflowStep {
     action: Option<Action>,
     /// Makes it wait for a person instead of running an action.
     approval: Option<StepApproval>,
+    /// Makes it start another task, wait for it and take its result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    call: Option<StepCall>,
+    /// Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    finally: bool,
 }
 
 request_body! {
@@ -104,9 +111,10 @@ impl From<Vec<domain::Step>> for OrderedSteps {
 
 impl From<domain::Step> for WorkflowStep {
     fn from(step: domain::Step) -> Self {
-        let (action, approval) = match step.work {
-            StepWork::Action(action) => (Some(action.into()), None),
-            StepWork::Approval(approval) => (None, Some(approval.into())),
+        let (action, approval, call) = match step.work {
+            StepWork::Action(action) => (Some(action.into()), None, None),
+            StepWork::Approval(approval) => (None, Some(approval.into()), None),
+            StepWork::Call(call, _) => (None, None, Some(call.into())),
         };
         Self {
             needs: step.needs,
@@ -124,6 +132,8 @@ impl From<domain::Step> for WorkflowStep {
             hosts: step.hosts.as_deref().map(Into::into),
             action,
             approval,
+            call,
+            finally: step.is_finally,
         }
     }
 }
@@ -145,6 +155,13 @@ pub fn steps_pointer(task: Node<'_>) -> &'static str {
     if is_short { "/steps" } else { "/action/steps" }
 }
 
+/// Where a task's document has the step with this name.
+#[must_use]
+pub fn step_pointer(task: Node<'_>, name: &str) -> String {
+    let is_last = task.field("finally").is_some_and(|steps| steps.field(name).is_some());
+    format!("{}/{name}", if is_last { "/finally" } else { steps_pointer(task) })
+}
+
 /// The actions that workers run, each with its JSON Pointer in the task's document as responses have it.
 pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &DomainAction)> {
     let own = Some(action).filter(|own| !matches!(own, DomainAction::Workflow { .. }));
@@ -154,10 +171,12 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
     own.map(|own| ("/action".to_owned(), own)).into_iter().chain(steps)
 }
 
-/// Reads a map of steps. Returns `None` if any is invalid.
+/// Reads a map of steps, and the task's `finally`. Returns `None` if any step is invalid.
 pub(super) fn read(
     field: &Field<'_>,
+    finally: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
+    names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<DomainAction> {
     let entries = field.entries_up_to(WORKFLOW_STEPS_MAX, "steps", errors)?;
@@ -166,36 +185,76 @@ pub(super) fn read(
         return None;
     }
     let before = errors.len();
-    let known: Vec<&str> = entries.iter().map(|(name, _)| name.as_str()).collect();
-    let steps: Vec<domain::Step> =
-        entries.iter().filter_map(|(name, field)| step(name, field, &known, context, errors)).collect();
+    let room = WORKFLOW_STEPS_MAX - entries.len();
+    let last =
+        finally.and_then(|field| field.entries_up_to(room, "further steps", errors)).unwrap_or_default();
+    let known: Vec<&str> = entries.iter().chain(&last).map(|(name, _)| name.as_str()).collect();
+    let mut steps = Vec::new();
+    for (position, (name, field)) in entries.iter().chain(&last).enumerate() {
+        if known[..position].contains(&name.as_str()) {
+            errors.add(&field.pointer, format!("`{}` is already the name of a step", shown(name)));
+        }
+        let scope = StepContext { known: &known, is_finally: position >= entries.len(), context, names };
+        steps.extend(step(name, field, &scope, errors));
+    }
+    for (step, (_, field)) in
+        steps.iter().zip(entries.iter().chain(&last)).filter(|_| steps.len() == known.len())
+    {
+        let is_last = |name: &&String| steps.iter().any(|other| other.is_finally && other.name == **name);
+        if let Some(need) = step.needs.iter().filter(|_| !step.is_finally).find(is_last) {
+            errors.add(
+                field.pointer_to("needs"),
+                format!("`{need}` is a `finally` step, which runs after this one"),
+            );
+        }
+    }
     if errors.len() > before {
         return None;
     }
     match step_order::sorted(steps) {
         Ok(steps) => Some(DomainAction::Workflow { steps, since: Since }),
         Err(cycle) => {
-            let place = format!("{}/{}/needs", field.pointer, cycle.first()?);
+            let place = entries
+                .iter()
+                .chain(&last)
+                .find(|(name, _)| Some(name) == cycle.first())?
+                .1
+                .pointer_to("needs");
             errors.add(place, format!("the steps form a cycle: {}", cycle.join(" needs ")));
             None
         }
     }
 }
 
+/// What the reader of one step knows about its task.
+struct StepContext<'a> {
+    /// The names of all steps.
+    known: &'a [&'a str],
+    /// Whether it is listed under `finally`.
+    is_finally: bool,
+    context: &'a ValidationContext<'a>,
+    names: &'a TaskNames,
+}
+
 fn step(
     name: &str,
     field: &Field<'_>,
-    known: &[&str],
-    context: &ValidationContext<'_>,
+    scope: &StepContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Step> {
+    let StepContext { known, context, names, .. } = *scope;
     check_name("a step", name, field, errors);
     let mut fields = field.object(errors)?;
     let before = errors.len();
     let needs = fields.read("needs", errors, |field, errors| needs(field, known, errors)).unwrap_or_default();
     let has_no_needs = needs.is_empty() && errors.len() == before;
-    let when = fields.read("when", errors, Field::word).unwrap_or_default();
-    if when == When::Failed && has_no_needs {
+    let is_finally = scope.is_finally || fields.read("finally", errors, Field::boolean).unwrap_or(false);
+    let when = fields.read("when", errors, Field::word).unwrap_or(if is_finally {
+        When::Always
+    } else {
+        When::Succeeded
+    });
+    if when == When::Failed && has_no_needs && !is_finally {
         let detail = "with `when: failed` and no `needs`, the step would never run; list the steps to watch in `needs`";
         errors.add(field.pointer_to("when"), detail);
     }
@@ -211,7 +270,7 @@ fn step(
     let retry = fields.read("retry", errors, Retry::read);
     let resources = fields.read("resources", errors, names::resources).unwrap_or_default();
     let hosts = fields.read("hosts", errors, hosts::read);
-    let work = work(field, &mut fields, &hosts::context_of(field, context), errors);
+    let work = work(field, &mut fields, &hosts::context_of(field, context), names, errors);
     fields.finish("a step", errors);
     let step = domain::Step {
         name: name.to_owned(),
@@ -227,8 +286,9 @@ fn step(
         retry_on: retry.and_then(|retry| retry.retry_on),
         resources,
         hosts,
+        is_finally,
     };
-    check_approval(&step, field, errors);
+    check_fields_of_actions(&step, field, errors);
     Some(step)
 }
 
@@ -266,26 +326,48 @@ fn work(
     step: &Field<'_>,
     fields: &mut Fields<'_>,
     context: &ValidationContext<'_>,
+    names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<StepWork> {
-    match (fields.take("action"), fields.take("approval")) {
-        (Some(action), None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
-        (None, Some(approval)) => Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into())),
-        (Some(_), Some(approval)) => {
+    match (fields.take("action"), fields.take("approval"), fields.take("call")) {
+        (Some(action), None, None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
+        (None, Some(approval), None) => {
+            Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into()))
+        }
+        (None, None, Some(call)) => Some(StepWork::Call(call::read(&call, names, errors)?, Since)),
+        (.., Some(call)) => {
+            errors.add(&call.pointer, "a step with `call` has neither `action` nor `approval`");
+            None
+        }
+        (Some(_), Some(approval), None) => {
             let detail =
                 "a step has either `action` or `approval`; make the approval a step that this one needs";
             errors.add(&approval.pointer, detail);
             None
         }
-        (None, None) => {
-            errors.add(step.pointer_to("action"), "a step requires `action` or `approval`");
+        (None, None, None) => {
+            errors.add(step.pointer_to("action"), "a step requires `action`, `approval` or `call`");
             None
         }
     }
 }
 
 /// Refuses the fields that only apply to an action.
-fn check_approval(step: &domain::Step, field: &Field<'_>, errors: &mut ValidationErrors) {
+fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut ValidationErrors) {
+    if step.is_finally && step.approval().is_some() {
+        errors.add(
+            field.pointer_to("approval"),
+            "a `finally` step must run after every outcome, so it cannot be an approval",
+        );
+    }
+    let of_attempts = [
+        ("timeout", step.timeout.is_some()),
+        ("retry", step.retry.is_some()),
+        ("resources", !step.resources.is_empty()),
+    ];
+    for (name, _) in of_attempts.into_iter().filter(|(_, is_set)| *is_set && step.call().is_some()) {
+        errors.add(field.pointer_to(name), format!("a call cannot have `{name}`; set it in the called task"));
+    }
     let fields = [
         ("matrix", !step.matrix.is_empty(), "leave it out"),
         ("timeout", step.timeout.is_some(), "use `approval.expires`"),

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SPAN_MAX};
+use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
 use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
 use escapement_domain::task::trigger as domain;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration;
-use escapement_formats::json::{self, Encode, Field, Fields, ValidationErrors, request_body};
+use escapement_formats::json::{self, Encode, Field, Fields, Node, Shape, ValidationErrors, request_body};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -17,7 +17,8 @@ use utoipa::ToSchema;
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
 use super::{Purpose, TaskNames, ValidationContext, inputs, predecessors};
 
-const AVAILABLE: [&str; 8] = ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer"];
+const AVAILABLE: [&str; 9] =
+    ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer", "schedules"];
 
 /// When a task runs.
 #[derive(Debug, Serialize, ToSchema)]
@@ -98,6 +99,12 @@ pub(crate) enum Trigger {
     },
     /// When one of its timers is due. Clients set them under `/timers` of the task.
     Timer,
+    /// At the times of several schedules. A time that they share fires once.
+    Schedules {
+        /// 1 to 16 triggers of the types `cron`, `rrule` and `interval`.
+        #[schema(value_type = Vec<Object>)]
+        schedules: Vec<Trigger>,
+    },
 }
 
 impl Syntax {
@@ -138,6 +145,9 @@ impl From<domain::Trigger> for Trigger {
                 condition: AfterCondition(condition),
             },
             domain::Trigger::Manual => Self::Manual,
+            domain::Trigger::Schedules { schedules, .. } => {
+                Self::Schedules { schedules: schedules.into_iter().map(Self::from).collect() }
+            }
             domain::Trigger::Timer { .. } => Self::Timer,
             domain::Trigger::Rrule { rule, start, timezone, dst, .. } => {
                 Self::Rrule { rule, start, timezone, dst: dst.into() }
@@ -159,6 +169,9 @@ pub(super) fn read(
     names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Trigger> {
+    if field.node.shape() == Shape::List {
+        return schedules(field, context, errors);
+    }
     let mut fields = field.object(errors)?;
     let kind = fields.required("type", errors)?;
     let name = kind.string(errors)?;
@@ -170,6 +183,9 @@ pub(super) fn read(
         "once" => once(&mut fields, context, errors),
         "event" => inputs::event(&mut fields, errors),
         "after" => after(&mut fields, names, errors),
+        "schedules" => {
+            fields.required("schedules", errors).and_then(|list| schedules(&list, context, errors))
+        }
         "manual" => Some(domain::Trigger::Manual),
         "timer" => Some(domain::Trigger::Timer { since: Since }),
         other => {
@@ -180,6 +196,30 @@ pub(super) fn read(
     fields.finish(&format!("a trigger of type {name}"), errors);
     let trigger = trigger.filter(|_| errors.len() == before)?;
     compiled(&trigger, field, context, errors).then_some(trigger)
+}
+
+fn schedules(
+    list: &Field<'_>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<domain::Trigger> {
+    let (elements, before) = (list.elements_up_to(SCHEDULES_MAX, "schedules", errors)?, errors.len());
+    if elements.is_empty() {
+        errors.add(&list.pointer, "at least one schedule is required");
+    }
+    let mut schedules = Vec::new();
+    for element in elements {
+        match element.node.field("type").and_then(Node::string).as_deref() {
+            Some("cron" | "rrule" | "interval") => {
+                schedules.extend(read(&element, context, &TaskNames::new(), errors))
+            }
+            _ => errors.add(
+                &element.pointer,
+                "one of several schedules must have the type `cron`, `rrule` or `interval`",
+            ),
+        }
+    }
+    (errors.len() == before).then_some(domain::Trigger::Schedules { schedules, since: Since })
 }
 
 fn cron(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domain::Trigger> {

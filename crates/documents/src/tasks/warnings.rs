@@ -19,10 +19,10 @@ use super::placed_actions;
 /// Returns the warnings for a tenant's definition. `rules` are this node's.
 #[must_use]
 pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
-    let expression = match &definition.trigger {
+    let expression = definition.trigger.parts().iter().find_map(|part| match part {
         Trigger::Cron { expression, syntax: Syntax::Crontab, .. } => looks_like_quartz(expression),
         _ => None,
-    };
+    });
     let expression = expression.map(|detail| format!("/trigger/expression: {detail}"));
     let program = placed_actions(&definition.action).filter_map(|(place, action)| match action {
         Action::Process(program) if !has_hosts(definition, &place) => {
@@ -37,6 +37,7 @@ pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> 
         .chain(program)
         .chain(losses)
         .chain(super::overlap_warning::of_overlap(definition))
+        .chain(super::unreachable_steps::warnings(definition))
         .chain(of_deadline(definition))
         .chain(of_monitor(definition))
         .chain(of_inputs(definition))
@@ -77,13 +78,9 @@ fn of_monitor(definition: &Definition) -> Option<String> {
 
 fn of_deadline(definition: &Definition) -> Option<String> {
     match definition.deadline? {
-        deadline @ Deadline::TimeOfDay(_)
-            if !matches!(definition.trigger, Trigger::Cron { .. } | Trigger::Rrule { .. }) =>
-        {
-            Some(format!(
-                "/deadline: {deadline} is in UTC, because only cron and rrule triggers have a time zone"
-            ))
-        }
+        deadline @ Deadline::TimeOfDay(_) if definition.trigger.zoned().is_none() => Some(format!(
+            "/deadline: {deadline} is in UTC, because only cron and rrule triggers have a time zone"
+        )),
         Deadline::After(span) if span <= definition.jitter => {
             Some("/deadline: is not longer than jitter, so it can pass before the execution starts".into())
         }

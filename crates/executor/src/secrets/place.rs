@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 
 use escapement_domain::json::{Json, quoted};
 use escapement_domain::task::action::HttpAction;
+use escapement_domain::template::as_text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::super::http::BodyFormat;
 use super::json_cursor::JsonCursor;
-use super::values::as_text;
 
 /// Why [`Place::encode`] returned `None`.
 pub(super) const NOT_IN_XML: &str = "a control character, which an XML body cannot hold";

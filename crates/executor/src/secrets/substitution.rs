@@ -16,7 +16,7 @@ use serde::de::IgnoredAny;
 
 use super::super::mask::Mask;
 use super::place::{NOT_IN_XML, Place};
-use super::values::{ValueReference, chooses_credential_host, value_references};
+use super::values::{ValueReference, chooses_credential_host, find, value_references};
 use super::{SecretSource, SecretUse};
 
 /// The total size of the distinct values of one action, which bounds the memory that masking takes.
@@ -221,7 +221,7 @@ impl<'a> Substitution<'a> {
                 }
                 Placeholder::Value(reference) => {
                     let Some(values) = self.values else { continue };
-                    let value = reference.find(values).map_err(Refusal::of_value)?;
+                    let value = find(reference, values).map_err(Refusal::of_value)?;
                     let after = &text[end..];
                     if let Some(quote) =
                         cursor.as_mut().and_then(|cursor| cursor.skip_entire_string(literal, after))

@@ -55,6 +55,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
                        "cpu_seconds": null, "peak_memory_bytes": null }],
         "progress": null, "result": { "passed": 7 }, "error": null, "retry_items": null, "reason": null,
         "is_workflow": false, "step": null, "matrix": null, "round": null, "parameters": null,
+        "duration_ms": 1_000,
         "priority": null, "waiting_for": null, "log_index": done["log_index"], "correlation_id": done["correlation_id"]
     });
     assert_eq!(done, expected);

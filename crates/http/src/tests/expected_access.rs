@@ -95,7 +95,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         Bearer,
         "tasks.read",
         LabelOfExecution,
-        "get_execution list_execution_logs list_artifacts download_artifact",
+        "get_execution list_execution_logs list_failure_causes list_artifacts download_artifact",
     ),
     (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests"),
     (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history"),

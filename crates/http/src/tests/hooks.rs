@@ -176,3 +176,15 @@ async fn referring_to_a_secret_needs_the_permission_to_manage_secrets() {
         api.send(ApiRequest::of(Method::PUT, "/api/hooks/ci").token(&token).json(&hook)).await.expect(status);
     }
 }
+
+#[actix_web::test]
+async fn a_plain_form_becomes_an_object() {
+    let api = start();
+    let path = path_of(&put(&api, &json!({ "verify": "none", "event": "push" })).await.expect(201));
+    let request =
+        ApiRequest::of(Method::POST, &path).header("Content-Type", "application/x-www-form-urlencoded");
+    api.send(request.bytes(b"ref=a+b&tag=1&tag=%C3%A4".to_vec())).await.expect(202);
+    let published =
+        events(&api).await.into_iter().find(|event| event["type"] == "EventPublished").expect("an event");
+    assert_eq!(published["data"]["payload"], json!({ "ref": "a b", "tag": ["1", "ä"] }));
+}

@@ -59,6 +59,9 @@ pub struct Step {
     /// Its last execution in the run; null if it was not reached, and for a matrix.
     #[schema(required = true, format = "uuid")]
     pub execution_id: Option<String>,
+    /// The execution that it has called, if it is a call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called_execution_id: Option<String>,
     /// Its status; null if it was not reached.
     #[schema(required = true, value_type = Option<Status>)]
     pub status: Option<OpenEnum<Status>>,
@@ -117,6 +120,7 @@ impl From<StepView> for Step {
             task_id: step.task.to_string(),
             task_name: step.name,
             execution_id: row.map(|row| row.id.to_string()),
+            called_execution_id: None,
             status: row.map(|row| Status::from(row.status).into()),
             reason: row.and_then(|row| Some(row.reason.as_ref()?.explanation().into_owned())),
             started_at: row.and_then(|row| Some(row.fired_at?.to_string())),

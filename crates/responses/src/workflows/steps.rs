@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::execution::state::Status as DomainStatus;
+pub use escapement_domain::workflow::item_label;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WholeRun, WorkflowStep, WorkflowView};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
 use super::run::{Run, Step};
@@ -89,16 +89,6 @@ pub fn host_reason(row: &ExecutionRow) -> Option<String> {
     Some(row.reason.as_ref()?.explanation().into_owned())
 }
 
-/// Describes a matrix item, given as JSON text, in the form `env=dev shard=3`.
-pub fn item_label(item: &str) -> String {
-    let Ok(axes) = serde_json::from_str::<Map<String, Value>>(item) else { return item.to_owned() };
-    let pair = |(axis, value): (String, Value)| match value {
-        Value::String(text) => format!("{axis}={text}"),
-        other => format!("{axis}={other}"),
-    };
-    axes.into_iter().map(pair).collect::<Vec<_>>().join(" ")
-}
-
 /// A page of a step's items from position `start`. `cursor` encodes the position at which the next one starts.
 pub fn items_of(
     step: &WorkflowStep,
@@ -147,6 +137,7 @@ fn step_of(workflow: &WorkflowView, step: &WorkflowStep, cursor: impl Fn(&str, u
         task_id: workflow.row.task.to_string(),
         task_name: workflow.task_name.as_ref().map(|task| format!("{task}/{}", step.name)),
         execution_id: row.map(|row| row.id.to_string()),
+        called_execution_id: row.and_then(ExecutionRow::callee).map(|callee| callee.to_string()),
         status: step.status.map(|status| Status::from(status).into()),
         reason: row.and_then(|row| Some(row.reason.as_ref()?.explanation().into_owned())),
         started_at: step.rows().filter_map(|row| row.fired_at).min().map(|instant| instant.to_string()),

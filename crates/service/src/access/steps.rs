@@ -25,13 +25,13 @@ pub(crate) enum StepUse {
     Run,
 }
 
-/// Where each step that has an action runs, with the pointer of the `hosts` that it has or lacks.
+/// Where each step that has an action or a call runs, with the pointer of the `hosts` that it has or lacks.
 fn placements(definition: &Definition) -> Vec<(String, Option<&Hosts>)> {
     let steps = definition.action.steps();
     if steps.is_empty() {
         return vec![("/hosts".into(), definition.hosts.as_deref())];
     }
-    let placed = steps.iter().filter(|step| step.action().is_some()).map(|step| {
+    let placed = steps.iter().filter(|step| step.approval().is_none()).map(|step| {
         let hosts = definition.hosts_of(step);
         let is_inherited = step.hosts.is_none() && hosts.is_some();
         (if is_inherited { "/hosts".into() } else { format!("/action/steps/{}/hosts", step.name) }, hosts)

@@ -107,8 +107,7 @@ impl AlertService<'_> {
         debug_assert_eq!(rule.figure, AlertMetric::RunningTime);
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(None) };
         let Some(row) = self.deps.read_models.execution(tenant, execution)? else { return Ok(None) };
-        let Some(started_at) = row.started_at else { return Ok(None) };
-        let ran = row.finished_at.unwrap_or_else(|| self.now()).since(started_at);
+        let Some(ran) = row.duration(self.now()) else { return Ok(None) };
         let earlier = match rule.limit {
             Some(_) => Vec::new(),
             None => self.earlier_durations(caller, rule, row.task).await?,

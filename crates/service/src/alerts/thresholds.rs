@@ -85,9 +85,7 @@ impl AlertRule {
             AlertMetric::FailureRate => (row.status == Status::Succeeded).then_some(0),
             AlertMetric::Lateness => row.lateness_ms(),
             AlertMetric::Duration | AlertMetric::RunningTime if row.status != Status::Succeeded => None,
-            AlertMetric::Duration | AlertMetric::RunningTime => {
-                Some(row.finished_at?.since(row.started_at?).0)
-            }
+            AlertMetric::Duration | AlertMetric::RunningTime => Some(row.final_duration()?.0),
             AlertMetric::QueueTime => Some(row.started_at?.since(row.fired_at?).0),
             AlertMetric::DiskFree
             | AlertMetric::DiskFullIn

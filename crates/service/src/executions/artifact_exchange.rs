@@ -101,12 +101,12 @@ impl InputFinder<'_> {
 
     /// Whether an open step handles failures, as a clean-up does. A lost file must not keep it from running.
     fn runs_after_failures(&self, execution: ExecutionId) -> bool {
-        let when = self.service.deps.machine.read(|replica| {
+        let handles = self.service.deps.machine.read(|replica| {
             let attempt = replica.attempt(execution)?;
             let (_, _, planned) = attempt.state.step_of(attempt.open)?;
-            Some(planned.step.when)
+            Some(planned.step.is_finally || planned.step.when != When::Succeeded)
         });
-        matches!(when, Some(When::Always | When::Failed))
+        handles.unwrap_or(false)
     }
 
     async fn views(

@@ -2,9 +2,11 @@
 
 pub mod artifact_exchange;
 pub mod artifacts;
+pub mod causes;
 pub mod dead_letters;
 pub mod ending;
 pub mod follow;
+mod lookup;
 mod ping_output;
 pub(crate) mod recent;
 pub(crate) mod restricted_output;

@@ -129,7 +129,7 @@ impl<'a> ExecutionService<'a> {
             Some(OpenExecutionState {
                 priority: open.priority,
                 waiting_for: waiting_for(open, replica),
-                is_workflow: open.rules.is_workflow(),
+                is_workflow: open.rules.is_workflow() && !id.is_step(),
             })
         })
     }

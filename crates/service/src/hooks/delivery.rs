@@ -26,7 +26,7 @@ use escapement_security::webhook::{WebhookError, WebhookRequest};
 use super::HookService;
 use super::input::TYPE_PLACEHOLDER;
 use super::payload::{execution_pointers, filter_pointers, reduce};
-use super::sender::Message;
+use super::sender::{Message, subject_of};
 use super::service::no_such_hook;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
@@ -48,6 +48,8 @@ pub enum DeliveryOutcome {
     },
     /// Its id was published before, as this event.
     Duplicate(CommandId),
+    /// Slack checks a new URL, and expects this text in the response.
+    Challenge(String),
     /// The hook does not publish its type.
     Ignored {
         /// The reason, for the sender's log.
@@ -100,7 +102,9 @@ struct Target {
 fn reason_to_ignore(hook: &Hook, sender_type: Option<&str>) -> Option<String> {
     match sender_type {
         Some(name) if hook.types.iter().any(|listed| listed == name) => None,
-        Some("ping") if hook.verify == Verification::Github => {
+        Some("ping" | "diagnostics:ping")
+            if matches!(hook.verify, Verification::Github | Verification::Bitbucket(_)) =>
+        {
             Some("the hook works; a ping is not published".into())
         }
         _ if hook.types.is_empty() => None,
@@ -134,6 +138,12 @@ impl<'a> HookService<'a> {
     /// [`ServiceError`].
     pub fn check_hook_key(self, key: &str) -> Result<(), ServiceError> {
         self.target(key).map(drop)
+    }
+
+    /// Whether Slack delivers to the hook with this key.
+    #[must_use]
+    pub fn is_for_slack(self, key: &str) -> bool {
+        self.target(key).is_ok_and(|target| matches!(target.stored.hook.verify, Verification::Slack(_)))
     }
 
     /// Warns that a delivery to the hook with this key was refused for its size, before it could be verified.
@@ -201,6 +211,11 @@ impl<'a> HookService<'a> {
     ) -> Result<DeliveryOutcome, DeliveryError> {
         let hook = &target.stored.hook;
         let Message { body, body_digest, delivery_id, sender_type } = Message::read(hook.verify, request)?;
+        if let (Verification::Slack(_), Some("url_verification"), Some(Json::Text(challenge))) =
+            (hook.verify, sender_type.as_deref(), body.field("challenge"))
+        {
+            return Ok(DeliveryOutcome::Challenge(challenge.clone()));
+        }
         if let Some(event) = delivery_id.as_deref().and_then(|id| target.stored.event_of(id)) {
             return Ok(DeliveryOutcome::Duplicate(event));
         }
@@ -227,6 +242,7 @@ impl<'a> HookService<'a> {
                 body_bytes,
                 body_digest,
                 is_reduced: kept.is_some(),
+                sender: subject_of(hook, &body)?,
             },
             event: name.clone(),
             payload: Sealed::in_clear(payload.into_bytes()),

@@ -1,8 +1,10 @@
 //! Validates hooks.
 
+use std::collections::BTreeMap;
+
 use escapement_documents::tasks::check_name;
 use escapement_domain::hook::Verification;
-use escapement_domain::limits::EVENT_NAME_BYTES_MAX;
+use escapement_domain::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
 use escapement_domain::words::Words as _;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;
@@ -16,6 +18,9 @@ pub(super) const TYPE_PLACEHOLDER: &str = "{type}";
 /// The length of a sender's event type, in bytes.
 pub(super) const TYPE_BYTES_MAX: usize = 128;
 const TYPES_MAX: usize = 100;
+const SUBJECTS_MAX: usize = 500;
+/// The length of a sender's name and of its subject, in bytes.
+pub(super) const SENDER_BYTES_MAX: usize = 200;
 const SECRET_BYTES_MAX: usize = 1_024;
 /// Response fields that are ignored when a client sends them back.
 const READ_ONLY: [&str; 8] =
@@ -25,7 +30,7 @@ request_body! {
     /// The definition of a hook.
     #[derive(ToSchema)]
     pub struct HookDefinition("a hook") ignoring READ_ONLY {
-        /// How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` (Standard Webhooks), or
+        /// How the sender is authenticated: `github`, `gitlab`, `bitbucket`, `slack`, `stripe`, `standard` (Standard Webhooks), or
         /// `none` for the URL alone.
         #[schema(example = "github")]
         verify: String = required(verification),
@@ -37,7 +42,14 @@ request_body! {
         event: String = required(event_name),
         /// The sender's event types to publish; others are ignored. If empty, all except GitHub's `ping`.
         types: Vec<String> = optional(types) or Vec::new(),
+        /// A JSON Pointer to the field of the body that names the person who caused a delivery. That person counts as a
+        /// requester of its runs.
+        #[schema(example = "/sender/login")]
+        sender: Option<String> = optional(sender),
+        /// The subjects of those names. Any other name is its own subject.
+        subjects: BTreeMap<String, String> = optional(subjects) or BTreeMap::new(),
     }
+    check |object, errors| if !subjects.as_ref().is_none_or(BTreeMap::is_empty) { object.require("sender", errors) }
 }
 
 impl HookDefinition {
@@ -90,6 +102,43 @@ pub fn hook(node: Node<'_>) -> Result<HookDefinition, Vec<ValidationError>> {
         Some(detail) => Err(vec![ValidationError { pointer: "/secret".into(), detail }]),
         None => Ok(hook),
     }
+}
+
+/// Whether a hook with this `event` can publish an event of this name.
+#[must_use]
+pub fn may_publish(pattern: &str, event: &str) -> bool {
+    match pattern.split_once(TYPE_PLACEHOLDER) {
+        Some((before, after)) => event.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)),
+        None => pattern == event,
+    }
+}
+
+/// The warning for an approval with `not_requester` in a task that a hook without `sender` starts.
+#[must_use]
+pub fn blind_approval(step: &str, hook: &str) -> String {
+    format!(
+        "/action/steps/{step}: despite `not_requester`, the author of a delivery can approve it, because the hook `{hook}` \
+         has no `sender`; set one, such as `/sender/login`"
+    )
+}
+
+fn sender(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+    let pointer = field.line(POINTER_BYTES_MAX, errors)?;
+    if escapement_domain::json::steps(&pointer).is_none() {
+        errors.add(&field.pointer, "expected a JSON Pointer into the body, such as `/sender/login`");
+    }
+    Some(pointer)
+}
+
+fn subjects(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeMap<String, String>> {
+    let mut subjects = BTreeMap::new();
+    for (name, subject) in field.entries_up_to(SUBJECTS_MAX, "subjects", errors)? {
+        if name.len() > SENDER_BYTES_MAX {
+            errors.add(&subject.pointer, format!("a name may have at most {SENDER_BYTES_MAX} bytes"));
+        }
+        subjects.extend(subject.line(SENDER_BYTES_MAX, errors).map(|subject| (name, subject)));
+    }
+    Some(subjects)
 }
 
 fn verification(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {

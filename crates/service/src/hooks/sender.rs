@@ -1,17 +1,20 @@
 //! Reads the JSON, the delivery id and the event type of a webhook, which each sender has in its own place.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use escapement_domain::hook::Verification;
+use escapement_domain::hook::{Hook, Verification};
 use escapement_domain::json::Json;
 use escapement_domain::record::Hash;
 use escapement_formats::json;
 use escapement_security::webhook::WebhookRequest;
 
 use super::delivery::DeliveryError;
-use super::input::TYPE_BYTES_MAX;
+use super::input::{SENDER_BYTES_MAX, TYPE_BYTES_MAX};
 
 const DELIVERY_ID_BYTES_MAX: usize = 256;
+const FORM: &str = "application/x-www-form-urlencoded";
 
 /// The content of a delivery.
 pub(super) struct Message {
@@ -23,7 +26,11 @@ pub(super) struct Message {
 
 impl Message {
     pub(super) fn read(verify: Verification, request: WebhookRequest<'_>) -> Result<Self, DeliveryError> {
-        let body = body_of(request)?;
+        let mut body = body_of(request)?;
+        if let (Verification::Slack(_), Json::Object(fields)) = (verify, &mut body) {
+            // Slack's older credential, which everyone who reads events would see.
+            fields.remove("token");
+        }
         let body_digest = Hash::of(request.body);
         let header = |name: &str| request.header(name).map(str::to_owned);
         let field = |pointer: &str| match body.at(pointer) {
@@ -38,6 +45,16 @@ impl Message {
                 let older_id = || Some(format!("{}/{body_digest}", header("X-Gitlab-Event-UUID")?));
                 (usual_id().or_else(older_id), field("/object_kind").or_else(|| field("/event_name")))
             }
+            Verification::Bitbucket(_) => {
+                (header("X-Request-UUID").or_else(|| header("X-Request-Id")), header("X-Event-Key"))
+            }
+            Verification::Slack(_) => {
+                let command = || field("/command").map(|command| command.trim_start_matches('/').to_owned());
+                (
+                    field("/event_id").or_else(|| field("/trigger_id")),
+                    field("/event/type").or_else(command).or_else(|| field("/type")),
+                )
+            }
             Verification::Stripe => (field("/id"), field("/type")),
             Verification::Standard => (usual_id(), field("/type")),
             // The body can be anything, so its `type` may be no event type at all.
@@ -47,6 +64,44 @@ impl Message {
         check_line("event type", sender_type.as_deref(), TYPE_BYTES_MAX)?;
         Ok(Self { body, body_digest, delivery_id, sender_type })
     }
+}
+
+/// The subject of the person who caused a delivery, if the hook names the field.
+pub(super) fn subject_of(hook: &Hook, body: &Json) -> Result<Option<Arc<str>>, DeliveryError> {
+    let Some(pointer) = &hook.sender else { return Ok(None) };
+    // Without a name, its author could approve the run.
+    let name = match body.at(pointer) {
+        Some(Json::Text(name) | Json::Plain(name))
+            if !name.is_empty() && body.at(pointer) != Some(&Json::null()) =>
+        {
+            name
+        }
+        _ => {
+            return Err(DeliveryError::invalid(format!(
+                "the body has no name at `{pointer}`, the hook's `sender`"
+            )));
+        }
+    };
+    check_line("sender's name", Some(name), SENDER_BYTES_MAX)?;
+    Ok(Some(hook.subjects.get(name).unwrap_or(name).as_str().into()))
+}
+
+/// The fields of a form as strings. A field that is repeated becomes a list.
+fn form(body: &[u8]) -> Json {
+    let mut fields = BTreeMap::new();
+    for (name, value) in url::form_urlencoded::parse(body) {
+        let value = Json::Text(value.into_owned());
+        let value = match fields.remove(&*name) {
+            Some(Json::List(mut values)) => {
+                values.push(value);
+                Json::List(values)
+            }
+            Some(first) => Json::List(vec![first, value]),
+            None => value,
+        };
+        fields.insert(name.into_owned(), value);
+    }
+    Json::Object(fields)
 }
 
 fn is_line(text: &str, bytes_max: usize) -> bool {
@@ -73,6 +128,12 @@ fn body_of(request: WebhookRequest<'_>) -> Result<Json, DeliveryError> {
     };
     if let Some(body) = text.as_deref().and_then(|text| Json::parse(text.trim_start_matches('\u{feff}'))) {
         return Ok(body);
+    }
+    // curl labels everything as a form, also JSON with a mistake.
+    let is_form = request.header("Content-Type").is_some_and(|it| it.to_ascii_lowercase().starts_with(FORM));
+    let is_json = text.as_deref().is_some_and(|text| text.trim_start().starts_with(['{', '[', '"']));
+    if is_form && !is_json && request.body.contains(&b'=') {
+        return Ok(form(request.body));
     }
     // The strict parser also refuses JSON that senders may produce, but it can locate an error.
     Err(match json::parse(text.as_deref().map_or(request.body, str::as_bytes)) {

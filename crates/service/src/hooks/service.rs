@@ -92,7 +92,13 @@ impl<'a> HookService<'a> {
         }
         let key = old.as_ref().map_or_else(|| self.fresh_key(), |old| old.key.clone());
         let credentials = Credentials { key, secret };
-        let hook = Hook { verify, event: definition.event, types: definition.types };
+        let hook = Hook {
+            verify,
+            event: definition.event,
+            types: definition.types,
+            sender: definition.sender,
+            subjects: definition.subjects,
+        };
         if before.as_ref().is_none_or(|stored| stored.hook != hook) || old.as_ref() != Some(&credentials) {
             self.store(caller, name, hook, &credentials, before.as_ref()).await?;
         }

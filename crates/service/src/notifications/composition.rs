@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
+use escapement_domain::template::first_line;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
 
@@ -16,15 +15,15 @@ use super::reasons::with_rounded_durations;
 use super::rule::APPROVAL_REQUESTED;
 use super::{IncidentReference, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
-use crate::executions::service::LogQuery;
-use crate::read_models::{ExecutionRow, LineStream};
+use crate::read_models::ExecutionRow;
 
 /// Subjects that a message describes in full.
 const DETAILED_SUBJECTS_MAX: usize = 20;
-/// How many subjects include output, how many lines each, and how long nodes may take to return them.
+/// How many subjects include output.
 pub(super) const SUBJECTS_WITH_OUTPUT: usize = 3;
-const OUTPUT_LINES: usize = 8;
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The causes of a failed run that a message shows, and the lines of each if there are several.
+const CAUSES_MAX: usize = 3;
+const LINES_OF_SEVERAL: usize = 3;
 /// Failing destinations that an escalation lists.
 const NOTES_MAX: usize = 5;
 
@@ -191,45 +190,44 @@ impl NotificationService<'_> {
         let Some(execution) = subject.execution else { return };
         if let Ok(row) = self.execution_service().execution(caller, execution).await {
             subject.scheduled_at = Some(row.scheduled_at);
-            let step = self.failed_step(&row, &subject.reason).await;
-            if let Some(error) = step.as_ref().and_then(|step| step.error.as_deref()) {
-                let error = &error[..error.floor_char_boundary(SIGNAL_REASON_BYTES_MAX)];
-                subject.reason = format!("{}: {error}", subject.reason);
-            }
-            let row = step.unwrap_or(row);
             subject.attempts = row.attempt;
-            if with_output {
-                subject.output = self.last_lines(caller, row.id, row.attempt).await;
+            if row.workflow.is_some() {
+                self.add_causes(caller, subject, row, with_output).await;
+            } else if with_output {
+                subject.output = self.execution_service().last_lines_of(caller, &[row]).await.concat();
             }
         }
     }
 
-    /// The step, or an item of it, that the reason of a failed run names. A run has no output of its own.
-    async fn failed_step(self, run: &ExecutionRow, reason: &str) -> Option<Arc<ExecutionRow>> {
-        run.workflow.as_ref()?;
-        let is_named = |row: &ExecutionRow| {
-            let name = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
-            name.is_some_and(|name| reason.contains(&format!("`{name}`")))
-        };
-        let steps = self.workflow_service().read_step_rows(run.tenant, run.id).await.ok()?;
-        steps.into_iter().find(|row| row.status.is_failure() && is_named(row))
-    }
-
-    async fn last_lines(self, caller: &Caller, execution: ExecutionId, attempt: u32) -> Vec<String> {
-        let mut lines = Vec::new();
-        let reading = async {
-            let Ok(row) = self.execution_service().execution(caller, execution).await else { return };
-            let mut query = LogQuery { attempt: Some(attempt), after: None, limit: 1_000 };
-            while let Ok(page) = self.execution_service().read_logs(caller, &row, query).await {
-                let written = page.items.into_iter().filter(|line| line.stream != LineStream::System);
-                lines.extend(written.map(|line| line.text.trim_end().to_owned()));
-                lines.drain(..lines.len().saturating_sub(OUTPUT_LINES));
-                let Some(next) = page.next else { break };
-                query.after = Some(next);
-            }
-        };
-        // The node that has the output may be the one that is down.
-        let _ = tokio::time::timeout(OUTPUT_TIMEOUT, reading).await;
-        lines
+    /// A run has no output of its own, so the message has that of its failed steps.
+    async fn add_causes(
+        self,
+        caller: &Caller,
+        subject: &mut Subject,
+        run: Arc<ExecutionRow>,
+        with_output: bool,
+    ) {
+        if !run.status.is_failure() {
+            return;
+        }
+        let causes = self.execution_service().read_causes(caller, run).await.unwrap_or_default();
+        let Some(first) = causes.first().filter(|first| first.rows[0].workflow.is_none()) else { return };
+        // From format 23, the error of the run has it already.
+        if !subject.reason.contains(&first_line(&first.error, 40).replace('…', "")) {
+            subject.reason =
+                format!("{}: {}", subject.reason, first_line(&first.error, SIGNAL_REASON_BYTES_MAX));
+        }
+        subject.attempts = first.rows[0].attempt;
+        let has_headings = causes.len() > 1 || first.rows.len() > 1;
+        for cause in causes.iter().take(CAUSES_MAX).filter(|_| with_output) {
+            subject.output.extend(has_headings.then(|| cause.heading()));
+            let skipped =
+                if causes.len() > 1 { cause.output.len().saturating_sub(LINES_OF_SEVERAL) } else { 0 };
+            subject.output.extend(
+                cause.output[skipped..]
+                    .iter()
+                    .map(|it| if has_headings { format!("  {it}") } else { it.clone() }),
+            );
+        }
     }
 }

@@ -226,6 +226,7 @@ impl<'a> Translator<'a> {
             Occurrence::Moved(_)
             | Occurrence::Manual(_)
             | Occurrence::Event(_)
+            | Occurrence::Called { .. }
             | Occurrence::Timer { .. } => Span::ZERO,
             // These wait by design, have a scheduled time in the past, or run elsewhere.
             Occurrence::Backfill { .. }

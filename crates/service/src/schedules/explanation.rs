@@ -383,6 +383,7 @@ fn settles(event: &Event, at: Timestamp) -> bool {
             Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
             | Occurrence::Timer { .. }
+            | Occurrence::Called { .. }
             | Occurrence::Backfill { .. }
             | Occurrence::Event(_)
             | Occurrence::After { .. }

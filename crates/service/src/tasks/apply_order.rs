@@ -2,7 +2,7 @@
 //! not have.
 //!
 //! A task is written after all its transitive predecessors, including those reached through unchanged tasks.
-//! Deletions come last, and a task is deleted before its predecessors.
+//! The tasks that it calls count as predecessors. Deletions come last, and a task is deleted before its predecessors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use escapement_domain::task::state::Task;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::ValidationError;
 
+use super::calls::placed_calls;
 use crate::Caller;
 
 type Item = (Arc<str>, TaskChangeRequest);
@@ -33,8 +34,13 @@ pub(crate) fn ordered(
 ) -> Result<Vec<Item>, ValidationError> {
     let tasks: Vec<TaskId> = items.iter().map(|(_, change)| change.task()).collect();
     let mut planned = PlannedState { changes: tasks.iter().copied().zip(items).collect(), replica, caller };
-    let order =
-        predecessors_first(&tasks, |task| planned.after(task)).map_err(|cycle| planned.cycle_error(cycle))?;
+    let by_trigger =
+        predecessors_first(&tasks, |task| planned.after(task)).map_err(|it| planned.cycle_error(it))?;
+    predecessors_first(&tasks, |task| planned.calls(task))
+        .map_err(|cycle| planned.call_cycle_error(&cycle))?;
+    // A task may run after one that calls it, if both exist already.
+    let order = predecessors_first(&tasks, |task| [planned.after(task), planned.calls(task)].concat())
+        .unwrap_or(by_trigger);
     let items = order.iter().filter_map(|task| planned.changes.remove(task));
     let (mut written, deleted): (Vec<Item>, Vec<Item>) =
         items.partition(|(_, change)| change.definition().is_some());
@@ -57,6 +63,25 @@ impl PlannedState<'_> {
                 after.map_or_else(Vec::new, |after| after.tasks.to_vec())
             }
         }
+    }
+
+    fn calls(&self, task: TaskId) -> Vec<TaskId> {
+        match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
+            Some(definition) => placed_calls(definition).map(|(_, call)| call.task).collect(),
+            None => self.present(task).iter().flat_map(|task| &task.rules.calls).copied().collect(),
+        }
+    }
+
+    fn call_cycle_error(&self, cycle: &[TaskId]) -> ValidationError {
+        let mut written = cycle.iter().filter_map(|task| self.changes.get(task));
+        let pointer = written.find_map(|(pointer, change)| {
+            let (place, _) =
+                placed_calls(change.definition()?).find(|(_, call)| cycle.contains(&call.task))?;
+            Some(format!("{pointer}{place}/task"))
+        });
+        let names: Vec<String> = cycle.iter().chain(cycle.first()).map(|task| self.name(*task)).collect();
+        let detail = format!("the calls form a cycle: {}", names.join(" calls "));
+        ValidationError { pointer: pointer.unwrap_or_default(), detail }
     }
 
     /// The task's name if the caller may see it, otherwise its id.

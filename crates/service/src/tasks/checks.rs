@@ -77,6 +77,7 @@ impl<'a> TaskService<'a> {
         names: &TaskNames,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
         let task = OwnedTask::written(&caller.principal.subject, &checked.definition);
+        let original = caller;
         let caller = match caller.acting_on(&[task], |principal| principal.may(Permission::CreateTasks)) {
             Ok(acting) => acting,
             Err(_) if caller.may_on_some_tasks(Permission::CreateTasks).is_ok() => {
@@ -85,7 +86,7 @@ impl<'a> TaskService<'a> {
             // Creating it is denied.
             Err(_) => Cow::Borrowed(caller),
         };
-        self.check_references(&caller, &checked.definition, node, pointer, names)?;
+        self.check_references((&caller, original), &checked.definition, node, pointer, names)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
         if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
             point_into(node, pointer, &mut errors);
@@ -139,10 +140,11 @@ impl<'a> TaskService<'a> {
         }
     }
 
-    /// Checks the tasks and roles that a definition refers to.
+    /// Checks the tasks and roles that a definition refers to. `caller` has only the rights for this task, and
+    /// `original` also those for others.
     fn check_references(
         self,
-        caller: &Caller,
+        (caller, original): (&Caller, &Caller),
         definition: &Definition,
         node: Node<'_>,
         pointer: &str,
@@ -150,6 +152,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<(), Vec<ValidationError>> {
         let mut errors = self.access_service().scope_errors(caller, definition, pointer, names);
         errors.extend(self.unknown_roles(definition, pointer));
+        errors.extend(self.refused_calls(original, definition, pointer, names));
         point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
@@ -197,8 +200,10 @@ impl<'a> TaskService<'a> {
         // One grant must cover the task before and after, or the change could move it into somebody else's labels.
         let versions = [task.into(), OwnedTask::written(&task.owner, &checked.definition)];
         let acting = caller.acting_on(&versions, |principal| principal.may_change(&task.owner));
+        let original = caller;
         let caller = &*acting.map_err(|_| invalid(ungranted_labels(caller, pointer)))?;
-        self.check_references(caller, &checked.definition, node, pointer, names).map_err(invalid)?;
+        self.check_references((caller, original), &checked.definition, node, pointer, names)
+            .map_err(invalid)?;
         let present = task.definition.open_definition()?;
         restore(&mut checked.definition.action, &present.action);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(

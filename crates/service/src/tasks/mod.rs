@@ -7,6 +7,7 @@ pub(crate) mod authorship;
 pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod by_name;
+mod calls;
 mod checks;
 pub mod condition;
 pub(crate) mod hosts;

@@ -41,6 +41,14 @@ fn is_secret_variable(name: &str) -> bool {
     VARIABLES.iter().any(|end| name.ends_with(end))
 }
 
+/// Whether the name of a header, a variable, an option or a field suggests a credential.
+#[must_use]
+pub fn is_credential_name(name: &str) -> bool {
+    is_secret_header(name)
+        || is_secret_variable(&name.replace('-', "_"))
+        || name.eq_ignore_ascii_case("apikey")
+}
+
 /// An action's map of named values: its field name, the map, and a test for sensitive names.
 type NamedValues<'a> = (&'static str, &'a BTreeMap<String, String>, fn(&str) -> bool);
 
@@ -83,7 +91,7 @@ fn step_actions(action: &mut Action) -> impl Iterator<Item = (&str, &mut Action)
     };
     steps.iter_mut().filter_map(|step| match &mut step.work {
         StepWork::Action(action) => Some((step.name.as_str(), action)),
-        StepWork::Approval(_) => None,
+        StepWork::Approval(_) | StepWork::Call(..) => None,
     })
 }
 

@@ -7,6 +7,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
+use escapement_domain::workflow::WorkflowRejection::{CallCycle, CallDepth};
 use escapement_formats::json::{ValidationError, escaped};
 
 use crate::error::ServiceError;
@@ -20,6 +21,8 @@ pub(crate) struct TaskReferences {
     resources: Vec<(String, String, u32)>,
     /// Its predecessors.
     awaited: Vec<TaskId>,
+    /// The tasks that it calls, each with the pointer of the call.
+    calls: Vec<(String, TaskId)>,
 }
 
 impl TaskReferences {
@@ -33,7 +36,13 @@ impl TaskReferences {
             let shares = step.resources.iter();
             shares.map(|(pool, share)| (format!("/action/steps/{}", step.name), pool.clone(), *share))
         });
-        Self { calendars: definition.calendars.clone(), resources: own.chain(of_steps).collect(), awaited }
+        let calls = super::calls::placed_calls(definition).map(|(place, call)| (place, call.task)).collect();
+        Self {
+            calendars: definition.calendars.clone(),
+            resources: own.chain(of_steps).collect(),
+            awaited,
+            calls,
+        }
     }
 
     /// Converts a rejection to validation errors of this task; empty if it concerns something else.
@@ -45,8 +54,16 @@ impl TaskReferences {
             Some(ValidationError { pointer: format!("{owner}/resources/{}", escaped(name)), detail })
         };
         let after = |task: &TaskId, detail: String| {
-            let place = self.awaited.iter().position(|awaited| awaited == task)?;
-            Some(ValidationError { pointer: format!("/trigger/tasks/{place}"), detail })
+            let awaited = self.awaited.iter().position(|awaited| awaited == task);
+            let called = self
+                .calls
+                .iter()
+                .find(|(_, called)| called == task)
+                .map(|(place, _)| format!("{place}/task"));
+            Some(ValidationError {
+                pointer: awaited.map(|place| format!("/trigger/tasks/{place}")).or(called)?,
+                detail,
+            })
         };
         let invalid = match error {
             ServiceError::Rejected(Rejection::MissingCalendars { names }) => {
@@ -69,6 +86,10 @@ impl TaskReferences {
             ServiceError::Rejected(rejection @ Rejection::ChainCycle { tasks }) => {
                 tasks.iter().rev().nth(1).and_then(|task| after(task, rejection.to_string()))
             }
+            ServiceError::Rejected(Rejection::Workflow(
+                rejection @ (CallCycle(task, _) | CallDepth(task, _)),
+                _,
+            )) => after(task, rejection.to_string()),
             _ => None,
         };
         invalid.into_iter().collect()

@@ -2,7 +2,7 @@
 //!
 //! The checks of the service only see the definition, so their pointers have the long form `/action/steps/…`.
 
-use escapement_documents::tasks::steps_pointer;
+use escapement_documents::tasks::{step_pointer, steps_pointer};
 use escapement_domain::json;
 use escapement_formats::json::{Node, ValidationError};
 
@@ -17,7 +17,11 @@ pub fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError
         let within = error.pointer.strip_prefix(place).and_then(|within| within.split_once(LONG_FORM));
         let Some((to_task, rest)) = within else { continue };
         if let Some(task) = node_at(document, to_task) {
-            error.pointer = format!("{place}{to_task}{}{rest}", steps_pointer(task));
+            let own = match rest.split('/').nth(1) {
+                Some(name) => step_pointer(task, name) + &rest[name.len() + 1..],
+                None => steps_pointer(task).to_owned(),
+            };
+            error.pointer = format!("{place}{to_task}{own}");
         }
     }
 }

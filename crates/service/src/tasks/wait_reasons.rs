@@ -149,6 +149,9 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
         Stage::Running(grant) if step.is_some() => {
             ("running", format!("attempt {} runs on {}", open.attempts, grant.holder))
         }
+        Stage::RunningSteps { .. } if let Some(callee) = open.callee() => {
+            ("running", format!("waiting for the execution that it called, {callee}"))
+        }
         Stage::RunningSteps { .. } if replica.is_run_throttled(open) => ("running", THROTTLED_RUN.to_owned()),
         Stage::RunningSteps { .. } => {
             ("running", format!("its steps run; {next} (overlap: {})", task.rules.overlap.word()))

@@ -95,6 +95,8 @@ pub struct WaitingApproval {
     pub expires_at: Option<Timestamp>,
     /// The run's parameters as JSON text.
     pub parameters: String,
+    /// The runs that wait for its run through calls, each with its task.
+    callers: Vec<(ExecutionId, TaskId)>,
     tenant: TenantId,
     stored_task: Task,
     /// The roles that count for the caller who read it.
@@ -158,6 +160,7 @@ impl WaitingApproval {
             expires_at: rules.expires.map(|expires| open.fired_at.plus(expires)),
             rules,
             parameters: whole.parameters().unwrap_or("{}").to_owned(),
+            callers: replica.callers_from(whole.caller()).map(|run| (run.id, run.task)).collect(),
             tenant: open.tenant,
             stored_task: task.clone(),
             approver_roles,
@@ -166,6 +169,11 @@ impl WaitingApproval {
             plan: state.plan().clone(),
             subject: replica.approval_subject(open, Hash::default())?,
         })
+    }
+
+    /// Its run and those that wait for it through calls, each with its task.
+    pub fn waiting_runs(&self) -> impl Iterator<Item = (ExecutionId, TaskId)> {
+        std::iter::once((self.run, self.task)).chain(self.callers.iter().copied())
     }
 
     /// The names of the steps that run only if it is granted.

@@ -68,6 +68,7 @@ impl<'a> WorkflowService<'a> {
             | Occurrence::Manual(_)
             | Occurrence::Monitor { .. }
             | Occurrence::Timer { .. }
+            | Occurrence::Called { .. }
             | Occurrence::Moved(_)
             | Occurrence::Backfill { .. } => None,
         };
@@ -85,7 +86,7 @@ impl<'a> WorkflowService<'a> {
         loop {
             let page = self.deps.read_models.events(tenant, &query)?;
             let found = page.records.iter().find_map(|record| match &record.event {
-                Event::EventPublished { event, name, payload } if *event == id => Some((name, payload)),
+                Event::EventPublished { event, name, payload, .. } if *event == id => Some((name, payload)),
                 _ => None,
             });
             if let Some((name, payload)) = found {

@@ -212,7 +212,10 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<Option<Box<RecalledWorkflow>>, ServiceError> {
         let Some(workflow) = run.workflow.as_ref().filter(|_| run.status.is_final()) else { return Ok(None) };
         let definition = self.definition_of_run(run).await?.ok_or_else(|| definition_is_gone(run))?;
-        self.may_run_again(caller, run, &definition)?;
+        // The author of a call has allowed it.
+        if run.calling_run().is_none() {
+            self.may_run_again(caller, run, &definition)?;
+        }
         let plan = Plan::of_sealed(&definition);
         let steps = self.steps_of(caller, run, Some(&plan)).await?;
         // A round that has started decides every step before it ends.
@@ -246,15 +249,39 @@ impl<'a> WorkflowService<'a> {
             );
             return Err(ServiceError::Unprepared { reason });
         }
+        let mut ended = ended_steps(&plan, &steps, &hosts, from, run.calling_run().is_some());
+        let is_repeated = |kept: &&mut KeptStep| from.is_none() && kept.status != Some(Status::Succeeded);
+        for kept in ended.iter_mut().filter(is_repeated) {
+            kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
+        }
         let recalled = RecalledWorkflow {
             version: run.task_version,
             definition: self.unchanged_definition(run).is_none().then_some(definition),
-            steps: ended_steps(&plan, &steps, &hosts, from),
+            steps: ended,
             from,
             requesters: workflow.requesters.clone(),
         };
         check_size(codec::encode(&recalled).len())?;
         Ok(Some(Box::new(recalled)))
+    }
+
+    /// The executions that a step has called and that a retry continues.
+    #[boxed('a)]
+    async fn recalled_calls(
+        self,
+        caller: &Caller,
+        step: &WorkflowStep,
+    ) -> Result<Vec<(u32, Reopening)>, ServiceError> {
+        let (mut calls, as_of) = (Vec::new(), self.await_history(Consistency::Local).await?);
+        for (item, row) in step.row.iter().map(|row| (&0, row)).chain(&step.items) {
+            let Some(callee) = row.callee().filter(|_| row.status != Status::Succeeded) else { continue };
+            let Some(callee) = self.deps.read_models.execution(row.tenant, callee)? else { continue };
+            if callee.status.is_final() && callee.status != Status::Succeeded {
+                let workflow = self.recalled_workflow(caller, &callee, None).await?;
+                calls.push((*item, Reopening { workflow, ..reopening(&callee, as_of) }));
+            }
+        }
+        Ok(calls)
     }
 }
 
@@ -291,6 +318,7 @@ fn ended_steps(
     steps: &[WorkflowStep],
     hosts: &HostsByStep,
     from: Option<RetryFrom>,
+    is_called: bool,
 ) -> Vec<KeptStep> {
     let mut repeated = BTreeSet::new();
     let mut read = BTreeSet::<usize>::new();
@@ -311,7 +339,7 @@ fn ended_steps(
         let items = step.items.iter().map(|(item, row)| (*item, row));
         let own = step.row.iter().map(|row| (0, row)).filter(|_| is_kept);
         let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
-        let is_read = read.contains(&usize::from(step.position));
+        let is_read = is_called || read.contains(&usize::from(step.position));
         let hosts = hosts.get(&step.position).filter(|_| !is_kept);
         KeptStep {
             step: step.position,
@@ -320,6 +348,7 @@ fn ended_steps(
             succeeded: counted.clone().filter(|_| !is_kept).map(|(item, _)| item).collect(),
             results: results(own.chain(counted).filter(|_| is_read)),
             hosts: hosts.into_iter().flat_map(|by_item| by_item.values().cloned()).collect(),
+            calls: Vec::new(),
         }
     };
     ended.into_iter().map(recalled).collect()

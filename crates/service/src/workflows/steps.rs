@@ -15,7 +15,7 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{Plan, PlannedStep, When, WorkflowEvent};
+use escapement_domain::workflow::{Plan, PlannedStep, WorkflowEvent};
 use escapement_security::Permission;
 
 use super::WorkflowService;
@@ -407,7 +407,7 @@ fn settle(step: &mut WorkflowStep, run: &ExecutionRow, planned: Option<&PlannedS
         step.items.clear();
     }
     step.total = rounds.items;
-    let cleans_up = planned.is_some_and(|planned| planned.step.when == When::Always);
+    let cleans_up = planned.is_some_and(|planned| planned.step.cleans_up());
     let is_stopped = run.status.is_final() || matches!(run.reason, Some(Reason::Cancelled(_))) && !cleans_up;
     let own = step.row.as_ref().map(|row| row.status);
     step.status = rounds.kept.or(own).or_else(|| step.total.map(|_| step.matrix_status(is_stopped)));

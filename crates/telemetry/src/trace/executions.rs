@@ -87,9 +87,10 @@ impl OpenExecution {
             Occurrence::Backfill { backfill, .. } => (Some(SpanId::of_command(backfill)), queued_at),
             Occurrence::After { run, .. } => (Some(SpanId::of_execution(run, 0)), queued_at),
             Occurrence::Step { run, round, .. } => (Some(SpanId::of_attempt(run, round)), queued_at),
-            Occurrence::Joined { .. } | Occurrence::Monitor { .. } | Occurrence::Timer { .. } => {
-                (None, queued_at)
-            }
+            Occurrence::Joined { .. }
+            | Occurrence::Monitor { .. }
+            | Occurrence::Timer { .. }
+            | Occurrence::Called { .. } => (None, queued_at),
         };
         Self {
             trace,

@@ -333,12 +333,13 @@ class Operations:
             "follow": follow}, headers={"Last-Event-ID": last_event_id}, accept="text/event-stream")
 
     @Operation
-    def list_executions(self, *, task_id: str | None = None, run_id: str | None = None, status: m.Status | None = None,
-        from_: str | None = None, to: str | None = None, limit: int | None = None, cursor: str | None = None,
-        consistency: str | None = None) -> Call[m.ListExecution]:
+    def list_executions(self, *, task_id: str | None = None, run_id: str | None = None, number: int | None = None,
+        id_prefix: str | None = None, status: m.Status | None = None, from_: str | None = None, to: str | None = None,
+        limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.ListExecution]:
         """Lists executions, newest first."""
-        return Call("GET", "/api/executions", query={"task_id": task_id, "run_id": run_id, "status": status,
-            "from": from_, "to": to, "limit": limit, "cursor": cursor, "consistency": consistency})
+        return Call("GET", "/api/executions", query={"task_id": task_id, "run_id": run_id, "number": number,
+            "id_prefix": id_prefix, "status": status, "from": from_, "to": to, "limit": limit, "cursor": cursor,
+            "consistency": consistency})
 
     @Operation
     def count_executions(self) -> Call[m.Counts]:
@@ -386,6 +387,11 @@ class Operations:
         """Cancels an execution."""
         return Call("POST", "/api/executions/{id}/cancel", {"id": id}, query={"force": force},
             headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def list_failure_causes(self, id: str, *, consistency: str | None = None) -> Call[m.ListFailureCause]:
+        """Lists why an execution or a run has failed, from the first failure. It follows calls."""
+        return Call("GET", "/api/executions/{id}/causes", {"id": id}, query={"consistency": consistency})
 
     @Operation
     def complete_attempt(self, id: str, body: m.CompletionReport, *,

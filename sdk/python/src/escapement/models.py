@@ -6,14 +6,15 @@ Acknowledgement = TypedDict("Acknowledgement", {"until": NotRequired[str | None]
 AfterTrigger = TypedDict("AfterTrigger", {"condition": NotRequired["AfterCondition"], "tasks": list[str],
     "type": Literal['after']})
 Agent = TypedDict("Agent", {"attempts": "list[AgentAttempt]", "changed_at": str, "condition": "AgentCondition",
-    "facts": dict[str, str], "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str], "name": str,
-    "node": bool, "online": bool, "problems": dict[str, str], "programs": list[str] | None, "running": int,
-    "slots": int})
+    "facts": dict[str, str], "http": bool, "images": list[str], "joined_at": str, "labels": dict[str, str],
+    "last_result": "AgentResult | None", "name": str, "node": bool, "online": bool, "problems": dict[str, str],
+    "programs": list[str] | None, "running": int, "slots": int})
 AgentAttempt = TypedDict("AgentAttempt", {"execution_id": str, "task_id": str, "unreachable": bool})
 AgentInput = TypedDict("AgentInput", {"executable": bool, "optional": bool, "path": str})
 AgentInputs = TypedDict("AgentInputs", {"items": "list[AgentInput]", "links": dict[str, str],
     "next_cursor": str | None})
 AgentJoin = TypedDict("AgentJoin", {"key_digest": str, "name": str, "token": str})
+AgentResult = TypedDict("AgentResult", {"execution_id": str, "finished_at": str, "status": "Status", "task_id": str})
 Alert = TypedDict("Alert", {"at_least": int, "figure": str, "limit": Any, "name": str, "over": str, "queue": str | None,
     "raised": "list[RaisedAlert]", "spreads": int, "tasks": "TaskScope", "updated_at": str, "updated_by": str,
     "version": int})
@@ -116,20 +117,24 @@ ExchangeRequest = TypedDict("ExchangeRequest", {"lease": NotRequired[str | None]
     "reports": NotRequired["list[AttemptReport] | None"], "wait": NotRequired[str | None],
     "with_execution": NotRequired[bool | None], "worker": str})
 ExchangeResponse = TypedDict("ExchangeResponse", {"items": "list[LeasedJob]", "reports": "list[ReportResult]"})
-Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]", "clock_ahead_ms": int | None,
-    "correlation_id": str, "error": str | None, "finished_at": str | None, "fired_at": str | None,
-    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "parameters": dict[str, Any] | None, "priority": int | None,
-    "progress": "Progress | None", "reason": str | None, "result": Any, "retry_items": list[Any] | None,
-    "round": int | None, "run_id": str, "scheduled_at": str, "started_at": str | None, "status": "Status",
-    "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None})
+Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
+    "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
+    "clock_ahead_ms": int | None, "correlation_id": str, "duration_ms": NotRequired[int | None], "error": str | None,
+    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
+    "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
+    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
+    "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
     "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
 FailingTask = TypedDict("FailingTask", {"acknowledged_by": str | None, "acknowledged_until": str | None,
     "failures": int, "since": str, "task_id": str, "task_name": str | None})
 Failure = TypedDict("Failure", {"class": str, "code": int | None})
+FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution_id": str, "output": list[str],
+    "places": list[str], "step": str | None, "summary": str})
 FieldError = TypedDict("FieldError", {"detail": str, "pointer": str})
 Figures = TypedDict("Figures", {"counts": dict[str, int], "cpu_seconds": float | None, "duration_ms": "Spread | None",
     "executions": int, "lateness_ms": "Spread | None", "peak_memory_bytes": int | None, "retries": int,
@@ -152,10 +157,12 @@ Heartbeat = TypedDict("Heartbeat", {"lease_token": str})
 Held = TypedDict("Held", {"execution_id": str, "task_id": str})
 Holder = TypedDict("Holder", {"execution_id": str, "share": int, "task_id": str})
 Hook = TypedDict("Hook", {"deliveries": int, "event": str, "last_delivery_at": str | None, "name": str,
-    "problem": str | None, "secret": str | None, "types": list[str], "updated_at": str, "updated_by": str,
+    "problem": str | None, "secret": str | None, "sender": NotRequired[str | None],
+    "subjects": NotRequired[dict[str, str]], "types": list[str], "updated_at": str, "updated_by": str,
     "url": str | None, "verify": str, "version": int})
 HookDefinition = TypedDict("HookDefinition", {"event": str, "secret": NotRequired[str | None],
-    "types": NotRequired[list[str]], "verify": str})
+    "sender": NotRequired[str | None], "subjects": NotRequired[dict[str, str]], "types": NotRequired[list[str]],
+    "verify": str})
 HookDelivery = TypedDict("HookDelivery", {"detail": str, "event": "Published | None", "event_id": str | None,
     "kept": list[str] | None, "status": str})
 HttpAction = TypedDict("HttpAction", {"body": NotRequired[Any],
@@ -177,15 +184,17 @@ LastExecution = TypedDict("LastExecution", {"finished_at": str, "id": str, "sche
 LeaseExtension = TypedDict("LeaseExtension", {"cancel": bool, "lease_ms": int, "lease_until": str})
 LeaseRequest = TypedDict("LeaseRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],
     "wait": NotRequired[str | None], "worker": str})
-Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]", "clock_ahead_ms": int | None,
-    "correlation_id": str, "error": str | None, "finished_at": str | None, "fired_at": str | None,
-    "host": NotRequired[str | None], "id": str, "is_workflow": bool, "lateness_ms": int | None, "log_index": int,
-    "matrix": dict[str, Any] | None, "parameters": dict[str, Any] | None, "priority": int | None,
-    "progress": "Progress | None", "reason": str | None, "result": Any, "retry_items": list[Any] | None,
-    "round": int | None, "run_id": str, "scheduled_at": str, "started_at": str | None, "status": "Status",
-    "step": str | None, "task_id": str, "task_name": str | None, "task_version": int, "tenant": str,
-    "timer_key": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
-    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
+Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
+    "called_execution_id": NotRequired[str | None], "calling_run_id": NotRequired[str | None],
+    "clock_ahead_ms": int | None, "correlation_id": str, "duration_ms": NotRequired[int | None], "error": str | None,
+    "finished_at": str | None, "fired_at": str | None, "host": NotRequired[str | None], "id": str, "is_workflow": bool,
+    "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
+    "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
+    "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
+    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
+    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
+    "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str,
+    "payload": Any, "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
     "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
@@ -213,6 +222,8 @@ ListDisabledUser = TypedDict("ListDisabledUser", {"items": "list[DisabledUser]",
     "next_cursor": NotRequired[str | None]})
 ListEvent = TypedDict("ListEvent", {"items": "list[Event]", "next_cursor": NotRequired[str | None]})
 ListExecution = TypedDict("ListExecution", {"items": "list[Execution]", "next_cursor": NotRequired[str | None]})
+ListFailureCause = TypedDict("ListFailureCause", {"items": "list[FailureCause]",
+    "next_cursor": NotRequired[str | None]})
 ListGrant = TypedDict("ListGrant", {"items": "list[Grant]", "next_cursor": NotRequired[str | None]})
 ListHook = TypedDict("ListHook", {"items": "list[Hook]", "next_cursor": NotRequired[str | None]})
 ListJoinToken = TypedDict("ListJoinToken", {"items": "list[JoinToken]", "next_cursor": NotRequired[str | None]})
@@ -349,6 +360,7 @@ Run = TypedDict("Run", {"finished_at": str | None, "id": str, "started_at": str 
     "steps": "list[Step]", "task_id": str})
 RunRequest = TypedDict("RunRequest", {"parameters": NotRequired[dict[str, Any] | None]})
 RunRetry = TypedDict("RunRetry", {"from": NotRequired[str | None]})
+SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
 Secret = TypedDict("Secret", {"allow": NotRequired["SecretScope | None"], "name": str, "updated_at": str,
     "updated_by": str, "version": int})
 SecretScope = TypedDict("SecretScope", {"labels": NotRequired[dict[str, str]], "owners": NotRequired[list[str]]})
@@ -361,11 +373,13 @@ Spread = TypedDict("Spread", {"max": int, "p50": int, "p90": int, "p99": int})
 StartedExecutions = TypedDict("StartedExecutions", {"ids": list[str]})
 Statistics = TypedDict("Statistics", {"from": str, "step": str | None, "steps": "list[TimeStep]",
     "tasks": "list[TaskFigures]", "tasks_left_out": int | None, "to": str, "total": "Figures"})
-Step = TypedDict("Step", {"after": list[str], "error": str | None, "execution_id": str | None,
-    "finished_at": str | None, "matrix": "MatrixProgress | None", "name": str | None, "needs": list[str],
-    "reason": str | None, "started_at": str | None, "status": "Status | None", "task_id": str, "task_name": str | None})
+Step = TypedDict("Step", {"after": list[str], "called_execution_id": NotRequired[str | None], "error": str | None,
+    "execution_id": str | None, "finished_at": str | None, "matrix": "MatrixProgress | None", "name": str | None,
+    "needs": list[str], "reason": str | None, "started_at": str | None, "status": "Status | None", "task_id": str,
+    "task_name": str | None})
 StepApproval = TypedDict("StepApproval", {"expires": NotRequired[str | None], "not_requester": NotRequired[bool],
     "role": NotRequired[str | None]})
+StepCall = TypedDict("StepCall", {"parameters": NotRequired[dict[str, Any]], "task": str})
 StoredOutput = TypedDict("StoredOutput", {"stored": int})
 Successor = TypedDict("Successor", {"to": NotRequired[int | None]})
 Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]],
@@ -384,7 +398,8 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "pending_timers": NotRequired[int | None], "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int],
     "queue_timeout": NotRequired[str | None], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"],
     "start_at": NotRequired[str | None], "state": NotRequired["State"], "tenant": str, "timeout": NotRequired[str],
-    "trigger": "Trigger", "updated_at": str, "version": int, "warnings": NotRequired[list[str]]})
+    "title": NotRequired[str | None], "trigger": "Trigger", "updated_at": str, "version": int,
+    "warnings": NotRequired[list[str]]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
@@ -400,7 +415,7 @@ TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": N
     "parameters": NotRequired["TaskParameters"], "pause_after_failures": NotRequired[int | None],
     "per_key": NotRequired["PerKey | None"], "priority": NotRequired[int], "queue_timeout": NotRequired[str | None],
     "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry"], "start_at": NotRequired[str | None],
-    "state": NotRequired["State"], "timeout": NotRequired[str], "trigger": "Trigger"})
+    "state": NotRequired["State"], "timeout": NotRequired[str], "title": NotRequired[str | None], "trigger": "Trigger"})
 TaskFigures = TypedDict("TaskFigures", {"figures": "Figures", "task_id": str, "task_name": str | None})
 TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_offline": NotRequired["IfOffline"],
     "match": NotRequired[dict[str, str]], "names": NotRequired[list[str] | None], "run": NotRequired["RunOn"],
@@ -458,10 +473,11 @@ Worker = TypedDict("Worker", {"holds": "list[Held]", "id": str, "incarnation": s
     "offers": "Offers | None", "running": int, "slots": int | None, "state": str})
 WorkflowAction = TypedDict("WorkflowAction", {"steps": "dict[str, WorkflowStep]", "type": Literal['workflow']})
 WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | None"],
-    "approval": NotRequired["StepApproval | None"], "hosts": NotRequired["TaskHosts | None"],
-    "if": NotRequired[dict[str, Any]], "matrix": NotRequired[dict[str, Any]], "max_parallel": NotRequired[int | None],
-    "needs": NotRequired[list[str]], "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"],
-    "timeout": NotRequired[str | None], "when": NotRequired["StepWhen"]})
+    "approval": NotRequired["StepApproval | None"], "call": NotRequired["StepCall | None"],
+    "finally": NotRequired[bool], "hosts": NotRequired["TaskHosts | None"], "if": NotRequired[dict[str, Any]],
+    "matrix": NotRequired[dict[str, Any]], "max_parallel": NotRequired[int | None], "needs": NotRequired[list[str]],
+    "resources": NotRequired[dict[str, int]], "retry": NotRequired["Retry | None"], "timeout": NotRequired[str | None],
+    "when": NotRequired["StepWhen"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
@@ -473,6 +489,8 @@ StepWhen: TypeAlias = Literal['succeeded', 'failed', 'always']
 Action: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | WorkflowAction | ContainerAction)
 AfterCondition: TypeAlias = Literal['all_succeeded', 'all_done', 'any_failed']
 AgentCondition: TypeAlias = Literal['online', 'offline', 'drained', 'revoked']
+Status: TypeAlias = Literal['queued', 'running', 'retrying', 'succeeded', 'failed', 'cancelled', 'timed_out', 'lost',
+    'skipped']
 ReportedClass: TypeAlias = Literal['http_status', 'exit_code', 'signal', 'timeout', 'connection', 'other', 'permanent']
 CompletionOutcome: TypeAlias = Literal['succeeded', 'failed', 'interrupted', 'not_started']
 ReportedStream: TypeAlias = Literal['stdout', 'stderr']
@@ -487,9 +505,7 @@ Gap: TypeAlias = Literal['cron', 'skip', 'shift']
 Syntax: TypeAlias = Literal['crontab', 'quartz']
 Deed: TypeAlias = Literal['skip', 'move', 'restore']
 Delivery: TypeAlias = Literal['at_least_once', 'at_most_once']
-Status: TypeAlias = Literal['queued', 'running', 'retrying', 'succeeded', 'failed', 'cancelled', 'timed_out', 'lost',
-    'skipped']
-TriggeredBy: TypeAlias = Literal['schedule', 'manual', 'timer', 'event', 'after', 'backfill', 'monitor', 'step']
+TriggeredBy: TypeAlias = Literal['schedule', 'manual', 'timer', 'event', 'after', 'backfill', 'monitor', 'step', 'call']
 IfPast: TypeAlias = Literal['refuse', 'run']
 Kind: TypeAlias = Literal['test_execution', 'maintenance', 'report', 'alert', 'generic']
 LimitKind: TypeAlias = Literal['label', 'queue', 'tenant']
@@ -498,7 +514,7 @@ Overlap: TypeAlias = Literal['skip', 'queue_one', 'queue_all', 'cancel_running',
 TaskParameters: TypeAlias = (dict[str, dict[str, Any]])
 State: TypeAlias = Literal['active', 'paused', 'finished']
 Trigger: TypeAlias = (CronTrigger | IntervalTrigger | OnceTrigger | EventTrigger | AfterTrigger | ManualTrigger |
-    RruleTrigger | TimerTrigger)
+    RruleTrigger | TimerTrigger | SchedulesTrigger)
 RunStanding: TypeAlias = Literal['running', 'succeeded', 'failed', 'cancelled', 'skipped']
 TenantPhase: TypeAlias = Literal['unmoved', 'copying', 'handed_over', 'draining', 'completed', 'aborted', 'importing',
     'deleted', 'unknown']

@@ -1122,6 +1122,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/executions/{id}/causes": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists why an execution or a run has failed, from the first failure. It follows calls.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_failure_causes"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/executions/{id}/complete": {
         parameters: {
             query?: never;
@@ -3192,6 +3212,7 @@ export interface components {
             labels: {
                 [key: string]: string;
             };
+            last_result: components["schemas"]["AgentResult"] | null;
             /** @description Its name; `node-ID` for a node. */
             name: string;
             /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
@@ -3263,6 +3284,23 @@ export interface components {
             name: string;
             /** @description The join token. */
             token: string;
+        };
+        /** @description An execution that has ended on an agent. */
+        AgentResult: {
+            /**
+             * Format: uuid
+             * @description The execution.
+             */
+            execution_id: string;
+            /** @description When it ended. */
+            finished_at: string;
+            /** @description Its final status. */
+            status: components["schemas"]["Status"];
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
         };
         /** @description An alert rule. */
         Alert: {
@@ -4383,6 +4421,10 @@ export interface components {
             attempt: number;
             /** @description Its latest attempts, oldest first. */
             attempts: components["schemas"]["Attempt"][];
+            /** @description The execution that it has called, if it is such a step. */
+            called_execution_id?: string | null;
+            /** @description The run whose step has called it. */
+            calling_run_id?: string | null;
             /**
              * Format: int32
              * @description Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it
@@ -4391,6 +4433,11 @@ export interface components {
             clock_ahead_ms: number | null;
             /** @description The request that the execution originates from. */
             correlation_id: string;
+            /**
+             * Format: int64
+             * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
+             */
+            duration_ms?: number | null;
             /** @description Why its last attempt failed. */
             error: string | null;
             /** @description The end time. */
@@ -4423,6 +4470,11 @@ export interface components {
             log_index: number;
             /** @description Its item of the step's matrix, with one value of each axis. */
             matrix: Record<string, unknown> | null;
+            /**
+             * Format: int64
+             * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
+             */
+            number?: number | null;
             /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
             parameters: Record<string, unknown> | null;
             /**
@@ -4471,6 +4523,8 @@ export interface components {
             tenant: string;
             /** @description The key of the timer that started it, if any. */
             timer_key?: string | null;
+            /** @description Its title, if its task has `title`. */
+            title?: string | null;
             /** @description What triggered the execution. */
             trigger: components["schemas"]["TriggeredBy"];
             /** @description What the execution is waiting for; null while it runs and once it has ended. */
@@ -4533,6 +4587,29 @@ export interface components {
              * @description The status, the exit code or the signal.
              */
             code: number | null;
+        };
+        /**
+         * @description Executions of one step that failed in the same way: with the same error, and a last line of output that differs only in
+         *     long numbers and in the host's name.
+         */
+        FailureCause: {
+            /** @description The number of executions. */
+            count: number;
+            /** @description Their error. */
+            error: string;
+            /**
+             * Format: uuid
+             * @description The first of them.
+             */
+            execution_id: string;
+            /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
+            output: string[];
+            /** @description Their hosts or matrix items, up to 100. */
+            places: string[];
+            /** @description The step, after those that called it, as in `build/compile`. Null if the task has no steps. */
+            step: string | null;
+            /** @description One line that names the step, the hosts or items, and the error. */
+            summary: string;
         };
         /** @description A validation error for one field. */
         FieldError: {
@@ -4768,6 +4845,12 @@ export interface components {
             problem: string | null;
             /** @description `***`, or the reference `{{secrets.NAME}}`; null for `none`. */
             secret: string | null;
+            /** @description A JSON Pointer to the field of the body that names the person who caused a delivery. */
+            sender?: string | null;
+            /** @description The subjects of those names. */
+            subjects?: {
+                [key: string]: string;
+            };
             /** @description The sender's event types that are published; all if empty. */
             types: string[];
             /** @description When it was last changed. */
@@ -4776,7 +4859,7 @@ export interface components {
             updated_by: string;
             /** @description The URL for the sender. It is a credential, so it is null unless the caller may change hooks. */
             url: string | null;
-            /** @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` or `none`. */
+            /** @description How the sender is authenticated: `github`, `gitlab`, `bitbucket`, `slack`, `stripe`, `standard` or `none`. */
             verify: string;
             /**
              * Format: int32
@@ -4793,10 +4876,20 @@ export interface components {
             event: string;
             /** @description The secret that the sender has, or `{{secrets.NAME}}`. If omitted or `***`, the stored one is kept. */
             secret?: string | null;
+            /**
+             * @description A JSON Pointer to the field of the body that names the person who caused a delivery. That person counts as a
+             *     requester of its runs.
+             * @example /sender/login
+             */
+            sender?: string | null;
+            /** @description The subjects of those names. Any other name is its own subject. */
+            subjects?: {
+                [key: string]: string;
+            };
             /** @description The sender's event types to publish; others are ignored. If empty, all except GitHub's `ping`. */
             types?: string[];
             /**
-             * @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` (Standard Webhooks), or
+             * @description How the sender is authenticated: `github`, `gitlab`, `bitbucket`, `slack`, `stripe`, `standard` (Standard Webhooks), or
              *     `none` for the URL alone.
              * @example github
              */
@@ -5215,6 +5308,7 @@ export interface components {
                 labels: {
                     [key: string]: string;
                 };
+                last_result: components["schemas"]["AgentResult"] | null;
                 /** @description Its name; `node-ID` for a node. */
                 name: string;
                 /** @description Whether it is a node. A node serves every tenant, and cannot be changed here. */
@@ -5589,6 +5683,10 @@ export interface components {
                 attempt: number;
                 /** @description Its latest attempts, oldest first. */
                 attempts: components["schemas"]["Attempt"][];
+                /** @description The execution that it has called, if it is such a step. */
+                called_execution_id?: string | null;
+                /** @description The run whose step has called it. */
+                calling_run_id?: string | null;
                 /**
                  * Format: int32
                  * @description Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it
@@ -5597,6 +5695,11 @@ export interface components {
                 clock_ahead_ms: number | null;
                 /** @description The request that the execution originates from. */
                 correlation_id: string;
+                /**
+                 * Format: int64
+                 * @description Milliseconds from `started_at` to `finished_at`, without the time before a manual retry.
+                 */
+                duration_ms?: number | null;
                 /** @description Why its last attempt failed. */
                 error: string | null;
                 /** @description The end time. */
@@ -5629,6 +5732,11 @@ export interface components {
                 log_index: number;
                 /** @description Its item of the step's matrix, with one value of each axis. */
                 matrix: Record<string, unknown> | null;
+                /**
+                 * Format: int64
+                 * @description Its number among the runs of its task, from 1. Steps and skipped executions have none.
+                 */
+                number?: number | null;
                 /** @description The values of its task's parameters. Those of a step are in the execution of its run. */
                 parameters: Record<string, unknown> | null;
                 /**
@@ -5677,10 +5785,37 @@ export interface components {
                 tenant: string;
                 /** @description The key of the timer that started it, if any. */
                 timer_key?: string | null;
+                /** @description Its title, if its task has `title`. */
+                title?: string | null;
                 /** @description What triggered the execution. */
                 trigger: components["schemas"]["TriggeredBy"];
                 /** @description What the execution is waiting for; null while it runs and once it has ended. */
                 waiting_for: string | null;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_FailureCause: {
+            /** @description The items on this page. */
+            items: {
+                /** @description The number of executions. */
+                count: number;
+                /** @description Their error. */
+                error: string;
+                /**
+                 * Format: uuid
+                 * @description The first of them.
+                 */
+                execution_id: string;
+                /** @description The last lines of the first. Only the output of a run's first 100 failures is read. */
+                output: string[];
+                /** @description Their hosts or matrix items, up to 100. */
+                places: string[];
+                /** @description The step, after those that called it, as in `build/compile`. Null if the task has no steps. */
+                step: string | null;
+                /** @description One line that names the step, the hosts or items, and the error. */
+                summary: string;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -5726,6 +5861,12 @@ export interface components {
                 problem: string | null;
                 /** @description `***`, or the reference `{{secrets.NAME}}`; null for `none`. */
                 secret: string | null;
+                /** @description A JSON Pointer to the field of the body that names the person who caused a delivery. */
+                sender?: string | null;
+                /** @description The subjects of those names. */
+                subjects?: {
+                    [key: string]: string;
+                };
                 /** @description The sender's event types that are published; all if empty. */
                 types: string[];
                 /** @description When it was last changed. */
@@ -5734,7 +5875,7 @@ export interface components {
                 updated_by: string;
                 /** @description The URL for the sender. It is a credential, so it is null unless the caller may change hooks. */
                 url: string | null;
-                /** @description How the sender is authenticated: `github`, `gitlab`, `stripe`, `standard` or `none`. */
+                /** @description How the sender is authenticated: `github`, `gitlab`, `bitbucket`, `slack`, `stripe`, `standard` or `none`. */
                 verify: string;
                 /**
                  * Format: int32
@@ -7388,6 +7529,16 @@ export interface components {
          * @enum {string}
          */
         RunStanding: "running" | "succeeded" | "failed" | "cancelled" | "skipped";
+        /** @description At the times of several schedules. A time that they share fires once. */
+        SchedulesTrigger: {
+            /** @description 1 to 16 triggers of the types `cron`, `rrule` and `interval`. */
+            schedules: Record<string, unknown>[];
+            /**
+             * @description discriminator enum property added by openapi-typescript
+             * @enum {string}
+             */
+            type: "schedules";
+        };
         /** @description A secret, without its value. */
         Secret: {
             allow?: components["schemas"]["SecretScope"] | null;
@@ -7515,6 +7666,8 @@ export interface components {
         Step: {
             /** @description The tasks of the chain that it waits for. */
             after: string[];
+            /** @description The execution that it has called, if it is a call. */
+            called_execution_id?: string | null;
             /** @description Why its last attempt failed. */
             error: string | null;
             /**
@@ -7552,6 +7705,15 @@ export interface components {
             not_requester?: boolean;
             /** @description The role that the approver needs. Default: anyone who may operate the task. */
             role?: string | null;
+        };
+        /** @description The task that a step starts and waits for. */
+        StepCall: {
+            /** @description Values for its parameters. Their strings may refer to `parameters`, `matrix` and `steps`. */
+            parameters?: {
+                [key: string]: unknown;
+            };
+            /** @description Its id or name. Responses contain the id. */
+            task: string;
         };
         /**
          * @description Which outcomes of the steps that it needs make a step run.
@@ -7728,7 +7890,9 @@ export interface components {
             tenant: string;
             /** @description How long one attempt may take. Default: `5m`. */
             timeout?: string;
-            /** @description When it runs. */
+            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
+            title?: string | null;
+            /** @description When it runs. A request may have a list, which is short for a trigger of type `schedules`. */
             trigger: components["schemas"]["Trigger"];
             /** @description When its definition or state last changed. */
             updated_at: string;
@@ -7877,7 +8041,9 @@ export interface components {
             state?: components["schemas"]["State"];
             /** @description How long one attempt may take. Default: `5m`. */
             timeout?: string;
-            /** @description When it runs. */
+            /** @description The title of each run, such as `{{parameters.commit}}`. It may refer to parameters. */
+            title?: string | null;
+            /** @description When it runs. A request may have a list, which is short for a trigger of type `schedules`. */
             trigger: components["schemas"]["Trigger"];
         };
         /** @description The statistics of one task. */
@@ -8240,12 +8406,12 @@ export interface components {
             messages: number;
         };
         /** @description When a task runs. */
-        Trigger: components["schemas"]["CronTrigger"] | components["schemas"]["IntervalTrigger"] | components["schemas"]["OnceTrigger"] | components["schemas"]["EventTrigger"] | components["schemas"]["AfterTrigger"] | components["schemas"]["ManualTrigger"] | components["schemas"]["RruleTrigger"] | components["schemas"]["TimerTrigger"];
+        Trigger: components["schemas"]["CronTrigger"] | components["schemas"]["IntervalTrigger"] | components["schemas"]["OnceTrigger"] | components["schemas"]["EventTrigger"] | components["schemas"]["AfterTrigger"] | components["schemas"]["ManualTrigger"] | components["schemas"]["RruleTrigger"] | components["schemas"]["TimerTrigger"] | components["schemas"]["SchedulesTrigger"];
         /**
          * @description What triggered an execution.
          * @enum {string}
          */
-        TriggeredBy: "schedule" | "manual" | "timer" | "event" | "after" | "backfill" | "monitor" | "step";
+        TriggeredBy: "schedule" | "manual" | "timer" | "event" | "after" | "backfill" | "monitor" | "step" | "call";
         /** @description A value that cannot be decrypted. */
         Undecryptable: {
             /** @description `secret`, `notification` or `hook`. */
@@ -8512,10 +8678,13 @@ export interface components {
              */
             type: "workflow";
         };
-        /** @description One step of a workflow. It has either `action` or `approval`. */
+        /** @description One step of a workflow. It has one of `action`, `approval` and `call`. */
         WorkflowStep: {
             action?: components["schemas"]["StepAction"] | null;
             approval?: components["schemas"]["StepApproval"] | null;
+            call?: components["schemas"]["StepCall"] | null;
+            /** @description Whether it runs last, after every outcome. Its `when` then refers to the run, and is `always` by default. */
+            finally?: boolean;
             hosts?: components["schemas"]["TaskHosts"] | null;
             /**
              * @description It runs only if each JSON Pointer leads to the given value. Pointers begin with `/parameters`, `/steps`,
@@ -9450,9 +9619,9 @@ export interface operations {
     list_approvals: {
         parameters: {
             query?: {
-                /** @description Filter by task */
+                /** @description Filter by task, including the tasks that its runs have called */
                 task_id?: string;
-                /** @description Filter by run */
+                /** @description Filter by run, including its calls */
                 run_id?: string;
                 /** @description Page size, 1 to 1000 (default 100) */
                 limit?: number;
@@ -10640,6 +10809,10 @@ export interface operations {
                 task_id?: string;
                 /** @description Filter by run */
                 run_id?: string;
+                /** @description With `task_id` alone: the run that has this number */
+                number?: number;
+                /** @description Alone: the executions whose id begins with this, up to `limit` */
+                id_prefix?: string;
                 /** @description Filter by status */
                 status?: components["schemas"]["Status"];
                 /** @description Earliest scheduled time (inclusive) */
@@ -10957,6 +11130,42 @@ export interface operations {
             };
             /** @description The execution has already ended */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_failure_causes: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Up to 50 causes; none if nothing has failed */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_FailureCause"];
+                };
+            };
+            /** @description Not found */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -15940,7 +16149,7 @@ export interface operations {
                     "application/json": components["schemas"]["HookDelivery"];
                 };
             };
-            /** @description The body is not JSON */
+            /** @description The body is neither JSON nor a form */
             400: {
                 headers: {
                     [name: string]: unknown;

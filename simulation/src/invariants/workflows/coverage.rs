@@ -1,7 +1,7 @@
 //! The cases that a simulation of workflows must contain to be conclusive.
 
 use escapement_domain::event::{Event, PlacementEvent, SkipReason};
-use escapement_domain::execution::state::Holder;
+use escapement_domain::execution::state::{Holder, Occurrence};
 use escapement_domain::workflow::WorkflowEvent;
 
 use crate::evidence::Evidence;
@@ -9,10 +9,11 @@ use crate::evidence::Evidence;
 type Case = (&'static str, usize, fn(&Event) -> bool);
 
 /// Each case, and how often it must occur.
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     ("quotas", 1, |event| matches!(event, Event::Placement(PlacementEvent::QuotaPut { .. }))),
     ("runs", 30, |event| matches!(event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. })),
     ("matrices", 10, |event| matches!(event, Event::Workflow(WorkflowEvent::MatrixExpanded { .. }, _))),
+    ("calls", 3, |event| matches!(event, Event::TaskScheduled { occurrence: Occurrence::Called { .. }, .. })),
     ("granted approvals", 1, |event| {
         matches!(event, Event::Workflow(WorkflowEvent::ApprovalDecided { is_granted: true, .. }, _))
     }),

@@ -3,12 +3,14 @@
 //! - *step-once*: a step or item starts at most once per retry of its run, and not again if the retry keeps it.
 //! - *step-order*: a step starts exactly when its needs have ended and its `when` and `if` hold.
 //! - *approved*: nothing starts after an approval that was not granted, and only a valid decision grants one.
-//! - *clean-up*: an `always` step runs, and the end of its run does not cancel it.
+//! - *clean-up*: an `always` or `finally` step runs, and the end of its run does not cancel it.
 //! - *run-status*: every run ends, after its steps, and with the status that they give it.
+//! - *call*, *run-number*: see [`calls`].
 //! - *quota*: steps wait at their tenant's quota of open executions.
 //!
 //! The model takes nothing from what the state machine says that a retry keeps.
 
+mod calls;
 mod coverage;
 mod model;
 mod quota;
@@ -21,7 +23,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{When, WorkflowEvent};
+use escapement_domain::workflow::WorkflowEvent;
 
 pub(crate) use self::coverage::shortfalls;
 use self::model::{Expected, RunModel};
@@ -57,9 +59,10 @@ fn ensure(holds: bool, invariant: &'static str, otherwise: impl FnOnce() -> Stri
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut checker = Checker::default();
     let mut quotas = quota::QuotaChecker::default();
+    let mut calls = calls::CallChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        if let Err((invariant, why)) = checker.read(record).and(quotas.read(record)) {
+        if let Err((invariant, why)) = checker.read(record).and(quotas.read(record)).and(calls.read(record)) {
             let (name, sequence) = (record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail: format!("{name} in record {sequence}: {why}") });
         }
@@ -180,7 +183,11 @@ impl Checker {
         self.steps
             .insert(*execution, Place { run: id, step, item, since: record.header.at, is_granted: false });
         let run = self.running(id)?;
-        let expected = run.expected(step);
+        let expected = match run.expected(step) {
+            // The outcome of the run was decided for the whole matrix, before the run was stopped.
+            Expected::OutcomeDiffers if item.is_some() => Expected::Start,
+            expected => expected,
+        };
         let is_new = match item {
             Some(item) => !run.steps[step].executions.contains_key(&Some(item)),
             None => !run.is_decided(step),
@@ -206,7 +213,7 @@ impl Checker {
             )?;
             return check_start(expected, step, id);
         };
-        let invariant = if run.step(step).when == When::Always { "clean-up" } else { "step-order" };
+        let invariant = if run.cleans_up(step) { "clean-up" } else { "step-order" };
         ensure(expected.allows(reason), invariant, || {
             format!("step {step} of run {id} is skipped for {reason:?}; expected {expected:?}")
         })

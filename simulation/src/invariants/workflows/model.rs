@@ -55,6 +55,7 @@ pub(super) enum Expected {
     RunStopped,
     NotApproved,
     WhenUnmet,
+    OutcomeDiffers,
     IfUnmet,
 }
 
@@ -65,6 +66,7 @@ impl Expected {
             (Self::RunStopped, SkipReason::RunStopped { .. })
                 | (Self::NotApproved, SkipReason::NotApproved { .. })
                 | (Self::WhenUnmet, SkipReason::NeedUnsuccessful { .. } | SkipReason::NoneFailed)
+                | (Self::OutcomeDiffers, SkipReason::RunOutcome { .. })
                 | (Self::IfUnmet, SkipReason::ValuesDiffer { .. })
         )
     }
@@ -92,7 +94,9 @@ impl RunModel {
     }
 
     fn needs(&self, step: usize) -> impl Iterator<Item = usize> {
-        (0..step).filter(move |earlier| self.step(step).needs.contains(&self.step(*earlier).name))
+        let own = self.step(step);
+        let is_needed = |other: &Step| own.needs.contains(&other.name) || own.is_finally && !other.is_finally;
+        (0..step).filter(move |earlier| is_needed(self.step(*earlier)))
     }
 
     pub(super) fn start(&mut self, round: u32) {
@@ -135,8 +139,19 @@ impl RunModel {
 
     /// Whether the stop of the run applies to a step.
     pub(super) fn stops(&self, step: usize) -> bool {
-        let cleans_up = self.step(step).when == When::Always && self.step(step).approval().is_none();
-        self.is_deleted || self.stopped.is_some() && !cleans_up
+        self.is_deleted || self.stopped.is_some() && !self.cleans_up(step)
+    }
+
+    pub(super) fn cleans_up(&self, step: usize) -> bool {
+        let step = self.step(step);
+        step.is_finally || step.when == When::Always && step.approval().is_none()
+    }
+
+    /// Whether the steps before the `finally` steps have succeeded.
+    fn has_succeeded(&self) -> bool {
+        let mut steps = (0..self.steps.len()).filter(|step| !self.step(*step).is_finally);
+        self.stopped.is_none()
+            && steps.all(|step| matches!(self.status(step), Some(Status::Succeeded | Status::Skipped)))
     }
 
     /// How a step ended, if it did.
@@ -170,7 +185,10 @@ impl RunModel {
         let Some(needs) = self.needs(step).map(|need| self.status(need)).collect::<Option<Vec<_>>>() else {
             return Expected::Wait;
         };
+        let is_finally = self.step(step).is_finally;
         let when_holds = match self.step(step).when {
+            When::Succeeded if is_finally => self.has_succeeded(),
+            When::Failed if is_finally => !self.has_succeeded(),
             When::Succeeded => needs.iter().all(|status| *status == Status::Succeeded),
             When::Failed => needs.iter().any(|status| status.is_failure()),
             When::Always => true,
@@ -178,12 +196,12 @@ impl RunModel {
         let differs = |(pointer, value): (&String, &String)| self.value(pointer) != Json::parse(value);
         if self.stops(step) {
             Expected::RunStopped
-        } else if self.lacks_approval(step) {
+        } else if !is_finally && self.lacks_approval(step) {
             Expected::NotApproved
         } else if self.forced == Some(step) {
             Expected::Start
         } else if !when_holds {
-            Expected::WhenUnmet
+            if is_finally { Expected::OutcomeDiffers } else { Expected::WhenUnmet }
         } else if self.step(step).condition.iter().any(differs) {
             Expected::IfUnmet
         } else {

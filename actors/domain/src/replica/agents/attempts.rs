@@ -10,8 +10,9 @@ use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
-use crate::event::RequeueCause;
+use crate::event::{Event, RequeueCause};
 use crate::execution::decide as execution_rules;
+use crate::execution::progress::{AttemptProgress, OutputProgress};
 use crate::execution::state::{Execution, Holder, Stage};
 use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
 use crate::planted::{self, Bug};
@@ -77,6 +78,22 @@ impl ApplyContext<'_> {
                 }
                 None => {}
             }
+        }
+        Ok(Accepted::Done)
+    }
+
+    /// An attempt may have ended since its output was read.
+    pub(super) fn record_progress(&mut self, reports: &[AttemptProgress]) -> Result<Accepted, Rejection> {
+        check_limit("reports of progress in one command", reports.len(), RESULTS_PER_COMMAND_MAX)?;
+        for (execution, attempt, OutputProgress { percent, message }) in reports.iter().cloned() {
+            let open = self.replica.executions.get(&execution).filter(|open| open.attempts == attempt);
+            let Some((open, token)) = open.and_then(|open| Some((open, open.grant()?.token))) else {
+                continue;
+            };
+            self.record(
+                open.tenant,
+                Event::TaskProgress { task: open.task, execution, token, percent, message },
+            );
         }
         Ok(Accepted::Done)
     }

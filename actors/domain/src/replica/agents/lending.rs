@@ -256,6 +256,7 @@ impl ApplyContext<'_> {
             next,
             held,
             binding,
+            number: 0,
         };
         self.record(tenant, scheduled);
         self.record(tenant, second);

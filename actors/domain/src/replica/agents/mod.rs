@@ -20,14 +20,15 @@ use super::Replica;
 use crate::agent::instance::{Acceptance, InstanceFact, Instances};
 use crate::agent::loan::Loan;
 use crate::agent::{
-    Agent, AgentEvent, AgentId, HeldAttempt, JoinToken, TOKEN_NAMES_SINCE, agent_id, node_host,
+    Agent, AgentEvent, AgentId, AgentResult, HeldAttempt, JoinToken, TOKEN_NAMES_SINCE, agent_id, node_host,
 };
 use crate::codec::Since;
-use crate::execution::state::{Execution, Stage};
+use crate::execution::state::{Execution, Stage, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
 use crate::timestamp::Timestamp;
+use crate::workflow::NUMBERS_FORMAT;
 
 /// The revoked keys that are remembered for one name.
 const REVOKED_KEYS_MAX: usize = 8;
@@ -147,6 +148,7 @@ impl Replica {
                     is_drained: false,
                     is_revoked: false,
                     held: BTreeMap::new(),
+                    last_result: None,
                 };
                 self.agents.all.insert(id(name), Arc::new(agent));
                 self.update_host(&id(name));
@@ -279,6 +281,17 @@ impl Replica {
                 Acceptance::Offered
             };
             self.agents.acceptances.insert((open.tenant, execution), acceptance);
+        }
+    }
+
+    /// Notes the end of an execution on the agent that holds it, if one does.
+    pub(super) fn note_agent_result(&mut self, execution: ExecutionId, status: Status, at: Timestamp) {
+        let Some(open) = self.executions.get(&execution).filter(|_| self.format >= NUMBERS_FORMAT) else {
+            return;
+        };
+        let id = open.agent().filter(|(owner, _)| *owner == open.tenant);
+        if let Some(agent) = id.and_then(|id| self.agents.get_mut(&id)) {
+            agent.last_result = Some(AgentResult { task: open.task, execution, status, at });
         }
     }
 

@@ -46,6 +46,7 @@ impl ApplyContext<'_> {
             AgentRequest::SetOnline(changes) => return self.record_connections(changes),
             AgentRequest::UpdateAttempts(updates) => return self.update_attempts(updates),
             AgentRequest::SetContact { silent, reached } => return self.set_contact(silent, reached),
+            AgentRequest::Progress(reports, _) => return self.record_progress(reports),
             AgentRequest::Loan(request) => return self.change_loan(request),
             AgentRequest::Instance(request, _) => return self.instance(request),
         };

@@ -189,9 +189,10 @@ impl Chains {
 }
 
 impl Replica {
-    /// The tasks that wait for a task, including those of a bulk that is not created in full.
+    /// The tasks that wait for a task or call it, including those of a bulk that is not created in full.
     pub(super) fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {
-        self.chains.graph.successors(tenant, task).chain(self.pending_successors(tenant, task)).collect()
+        let existing = self.chains.graph.successors(tenant, task).chain(self.callers.of_task(tenant, task));
+        existing.chain(self.pending_successors(tenant, task)).collect()
     }
 
     /// The chains.

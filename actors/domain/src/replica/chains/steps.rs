@@ -15,6 +15,7 @@ use crate::limits::{CHAIN_TASKS_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COM
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::budget::{VISIT_COST, Work};
+use crate::replica::executions::require_uncalled;
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::task::definition::Overlap;
@@ -175,6 +176,7 @@ impl ApplyContext<'_> {
         if first.is_empty() && dropped.is_empty() && !recalled.cancelled {
             return Err(Rejection::NoSuchTask);
         }
+        first.iter().try_for_each(|ended| require_uncalled(ended))?;
         first.iter().try_for_each(|ended| self.require_enabled_owner(ended.task))?;
         first.iter().try_for_each(|ended| self.resumed_workflow(ended).map(drop))?;
         self.resume_run(id, Some(recalled), &first, &dropped);

@@ -128,6 +128,7 @@ impl ApplyContext<'_> {
             next: task.next,
             held: false,
             binding: None,
+            number: 0,
         };
         self.record(tenant, event);
         Some(execution)

@@ -118,6 +118,7 @@ impl Replica {
             interned: _,
             pool_users: _,
             named_hosts: _,
+            callers: _,
             leased: _,
             listeners: _,
             // The cluster's own.

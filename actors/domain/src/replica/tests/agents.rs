@@ -294,6 +294,7 @@ fn a_retry_repeats_only_the_failed_hosts_of_the_first_set() {
         succeeded: vec![0],
         results: Vec::new(),
         hosts,
+        calls: Vec::new(),
     };
     let recalled = RecalledWorkflow {
         version: 1,

@@ -22,7 +22,13 @@ fn digest(key: &str) -> Hash {
 }
 
 fn put(name: &str, key: &str, replaces: Option<(u32, &str)>) -> Request {
-    let hook = Hook { verify: Verification::Github, event: "push".into(), types: Vec::new() };
+    let hook = Hook {
+        verify: Verification::Github,
+        event: "push".into(),
+        types: Vec::new(),
+        sender: None,
+        subjects: Default::default(),
+    };
     let credentials =
         HookCredentials { key_digest: digest(key), encrypted: Sealed::encrypted(1, 7, vec![1]) };
     let replaces = replaces.map(|(version, key)| (version, digest(key)));
@@ -36,6 +42,7 @@ fn deliver(key: &str, id: &str, payload: &str) -> Request {
         body_bytes: 2,
         body_digest: digest(payload),
         is_reduced: false,
+        sender: None,
     };
     let payload = Sealed::in_clear(payload.into());
     Request::Hook(

@@ -170,6 +170,7 @@ fn kept(step: u16, status: Status) -> KeptStep {
         succeeded: Vec::new(),
         results: Vec::new(),
         hosts: Vec::new(),
+        calls: Vec::new(),
     }
 }
 

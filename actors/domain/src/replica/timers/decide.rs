@@ -62,6 +62,7 @@ impl Replica {
                 next,
                 held: false,
                 binding,
+                number: 0,
             },
             Some(reason) => Event::TaskSkipped {
                 slot,

@@ -4,6 +4,7 @@ pub mod artifacts;
 pub(crate) mod dead_letters;
 pub(crate) mod follow;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use actix_web::http::header::LOCATION;
@@ -13,11 +14,12 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
+use escapement_responses::causes::FailureCause;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
 use escapement_service::executions::ending::WAIT_MAX;
 use escapement_service::executions::service::{LogQuery, OpenExecutionState};
 use escapement_service::limits::gate_input::{ExecutionChange, priority};
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow, OutputCursor};
+use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow, OutputCursor};
 use escapement_service::{Caller, Consistency};
 
 use crate::cursor::Listing;
@@ -37,6 +39,8 @@ const LOG_POSITION_BYTES: usize = 12;
     params(
         ("task_id" = Option<String>, Query, description = "Filter by task"),
         ("run_id" = Option<String>, Query, description = "Filter by run"),
+        ("number" = Option<u64>, Query, description = "With `task_id` alone: the run that has this number"),
+        ("id_prefix" = Option<String>, Query, description = "Alone: the executions whose id begins with this, up to `limit`"),
         ("status" = Option<Status>, Query, description = "Filter by status"),
         ("from" = Option<String>, Query, description = "Earliest scheduled time (inclusive)"),
         ("to" = Option<String>, Query, description = "Latest scheduled time (exclusive)"),
@@ -51,13 +55,57 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let statuses = DomainStatus::ALL.map(|status| (status.name(), status));
     let status = parameters.choice("status", &statuses);
     let run = parameters.id("run_id");
+    let (number, ids) =
+        (parameters.number("number", 1..=u64::MAX), parameters.read("id_prefix", ids_with_prefix));
     let (query, listing) = filter("executions", run, status, &mut parameters, &caller);
+    let alone = ExecutionQuery {
+        task: query.task.filter(|_| number.is_some()),
+        ..ExecutionQuery::newest(query.limit)
+    };
+    if number.is_some() && (query != alone || query.task.is_none() || ids.is_some()) {
+        parameters.refuse("number", "`number` requires `task_id`, and allows no other filter");
+    } else if ids.is_some() && query != alone {
+        parameters.refuse("id_prefix", "`id_prefix` allows no other filter");
+    }
     parameters.finish()?;
-    let page = call.service.execution_service().executions(&caller, &query).await?;
+    let service = call.service.execution_service();
+    let whole = |items| ExecutionPage { items, next: None };
+    let page = match (query.task.zip(number), ids) {
+        (Some((task, number)), _) => whole(Vec::from_iter(service.numbered(&caller, task, number).await?)),
+        (None, Some(ids)) => whole(service.with_ids(&caller, ids, query.limit).await?),
+        (None, None) => service.executions(&caller, &query).await?,
+    };
     Ok(HttpResponse::Ok().json(List {
         items: page.items.iter().map(|row| execution_response(&call, &caller, row)).collect::<Vec<_>>(),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),
     }))
+}
+
+fn ids_with_prefix(prefix: &str) -> Result<RangeInclusive<u128>, String> {
+    let digits = prefix.replace('-', "");
+    let is_valid = (1..=32).contains(&digits.len()) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let padded = |digit: &str| {
+        u128::from_str_radix(&(digits.clone() + &digit.repeat(32 - digits.len())), 16).unwrap_or(0)
+    };
+    is_valid.then(|| padded("0")..=padded("f")).ok_or_else(|| "expected the beginning of a UUID".into())
+}
+
+/// Lists why an execution or a run has failed, from the first failure. It follows calls.
+#[utoipa::path(
+    get, path = "/api/executions/{id}/causes", operation_id = "list_failure_causes", tag = "executions",
+    params(ExecutionInPath, ReadConsistency),
+    responses(
+        (status = 200, description = "Up to 50 causes; none if nothing has failed", body = List<FailureCause>),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn causes(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let causes = call.service.execution_service().failure_causes(&caller, call.execution()?).await?;
+    let items: Vec<FailureCause> = causes.into_iter().map(FailureCause::from).collect();
+    Ok(HttpResponse::Ok().json(List { items, next_cursor: None }))
 }
 
 /// Reads the filters of an execution list, and returns the query and the list's cursor codec.

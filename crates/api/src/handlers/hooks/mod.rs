@@ -115,7 +115,7 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     responses(
         (status = 200, description = "A duplicate, or a type that the hook does not publish", body = HookDelivery),
         (status = 202, description = "The event is in the log", body = HookDelivery),
-        (status = 400, description = "The body is not JSON"),
+        (status = 400, description = "The body is neither JSON nor a form"),
         (status = 401, description = "The signature or token is missing, wrong or too old"),
         (status = 404, description = "Unknown key"),
         (status = 413, description = "The body exceeds 1 MiB"),
@@ -148,6 +148,19 @@ pub(crate) async fn deliver(
     let webhook = WebhookRequest { headers: &headers, body: body.bytes() };
     let outcome =
         hooks.deliver(call.segment("key"), webhook, call.correlation_id()).await.map_err(problem_of)?;
+    if let DeliveryOutcome::Challenge(challenge) = &outcome {
+        return Ok(HttpResponse::Ok().json(serde_json::json!({ "challenge": challenge })));
+    }
+    if hooks.is_for_slack(call.segment("key")) {
+        // Slack shows `text` to the user of a command, and takes any other status for an error.
+        let text = match &outcome {
+            DeliveryOutcome::Published { name, event, .. } => {
+                format!("Published {name}; tasks that listen to it: {}", event.met)
+            }
+            _ => HookDelivery::from(outcome).detail,
+        };
+        return Ok(HttpResponse::Ok().json(serde_json::json!({ "text": text })));
+    }
     let is_published = matches!(outcome, DeliveryOutcome::Published { .. });
     let mut response = if is_published { HttpResponse::Accepted() } else { HttpResponse::Ok() };
     Ok(response.json(HookDelivery::from(outcome)))

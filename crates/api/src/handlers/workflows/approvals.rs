@@ -17,8 +17,8 @@ type HandlerResult = Result<HttpResponse, Problem>;
 #[utoipa::path(
     get, path = "/api/approvals", operation_id = "list_approvals", tag = "runs",
     params(
-        ("task_id" = Option<String>, Query, description = "Filter by task"),
-        ("run_id" = Option<String>, Query, description = "Filter by run"),
+        ("task_id" = Option<String>, Query, description = "Filter by task, including the tasks that its runs have called"),
+        ("run_id" = Option<String>, Query, description = "Filter by run, including its calls"),
         Paging,
         ReadConsistency,
     ),
@@ -34,7 +34,9 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let workflows = call.service.workflow_service();
     let mut waiting = workflows.waiting_approvals(&caller).await?;
     waiting.retain(|approval| {
-        task.is_none_or(|task| task == approval.task) && run.is_none_or(|run| run == approval.run)
+        approval
+            .waiting_runs()
+            .any(|own| run.is_none_or(|run| run == own.0) && task.is_none_or(|task| task == own.1))
     });
     let List { items, next_cursor } =
         page.of(waiting, |approval| format!("{} {}", approval.requested_at, approval.id));

@@ -49,6 +49,7 @@ fn succeeded(item: u32, host: Option<&str>) -> [Event; 2] {
         next: FOLLOWING,
         held: false,
         binding: Some(Arc::new(Binding { host: host.map(Arc::from), ..Binding::default() })),
+        number: 0,
     };
     [scheduled, completed(execution)]
 }

@@ -87,6 +87,7 @@ impl SyntheticLog {
             next,
             held,
             binding,
+            number: 0,
         };
         self.add(minute(at), scheduled);
         self.add(minute(at), second);

@@ -66,6 +66,7 @@ impl SyntheticLog {
             next: FOLLOWING,
             held: false,
             binding: None,
+            number: 0,
         };
         self.add(Timestamp(minute(to).0 + late_ms), event);
     }
@@ -279,6 +280,7 @@ fn a_step_is_no_occurrence_and_does_not_count_towards_max_runs() {
         next: FOLLOWING,
         held: false,
         binding: None,
+        number: 0,
     };
     log.add(minute(11), scheduled);
     log.check(12, "10 on_time, 20 pending");
@@ -298,6 +300,7 @@ fn a_backfill_is_not_a_scheduled_occurrence() {
         next: FOLLOWING,
         held: false,
         binding: None,
+        number: 0,
     };
     log.add(minute(7), backfilled);
     log.check(8, "10 pending");

@@ -41,6 +41,7 @@ impl TimerLog {
             next: None,
             held: false,
             binding: Some(binding(key)),
+            number: 0,
         };
         self.add(now, event);
     }

@@ -24,9 +24,12 @@ use escapement_responses::tasks::task::{self, TaskPlan};
 use serde_json::{Value, json};
 
 use super::apply_order::sort_by_dependency;
-use super::apply_report::{note_kept_pauses, note_unchecked, print_changes};
+use super::apply_report::{note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
 use super::apply_settings::{FieldChange, SettingsPlan};
-use super::export_portability::{depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors};
+use super::export_portability::{
+    depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
+    without_other_tasks,
+};
 use super::manifest::{Definitions, Manifest, read_all};
 use super::setting::{Setting, SettingKind};
 
@@ -211,6 +214,7 @@ async fn apply_all(
     }
     print_changes(&plan, options.dry_run, screen)?;
     note_kept_pauses(tasks);
+    warn_of_blind_approvals(&plan);
     if options.dry_run {
         note_unchecked(settings);
     }
@@ -434,16 +438,15 @@ async fn plan(
             None => {
                 for other in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
                     if !names.contains(&other) && known.id(&other).await?.is_none() {
+                        let is_awaited =
+                            task["trigger"]["tasks"].as_array().is_some_and(|it| it.contains(&json!(other)));
+                        let verb = if is_awaited { "runs after" } else { "calls" };
                         errors.push(format!(
-                            "{source}: `{name}` runs after `{other}`, which is neither in the input nor in the cluster"
+                            "{source}: `{name}` {verb} `{other}`, which is neither in the input nor in the cluster"
                         ));
                     }
                 }
-                // Its predecessors do not exist yet, so only the rest of the task can be validated.
-                let mut task = task.clone();
-                task["trigger"] = json!({ "type": "manual" });
-                task.as_object_mut().map(|fields| fields.remove("inputs"));
-                task
+                without_other_tasks(task)
             }
         };
         let path = ["api", "scheduled-tasks", "by-name", name, "plan"];
@@ -451,7 +454,8 @@ async fn plan(
             Ok(response) => {
                 let mut planned: TaskPlan<Value> = response.parse()?;
                 // The node has seen only the substitute's trigger.
-                let drops_starts = follows_new && planned.task["overlap"] == "skip";
+                let drops_starts =
+                    follows_new && task["trigger"]["type"] == "after" && planned.task["overlap"] == "skip";
                 planned.warnings.extend(drops_starts.then(|| SKIPPED_STEP_WARNING.to_owned()));
                 planned
                     .warnings
@@ -464,9 +468,7 @@ async fn plan(
                     OpenEnum::Known(task::Change::None) if !follows_new => Change::None,
                     _ if follows_new => {
                         // The substitute that was validated may equal the existing task.
-                        let mut planned = planned.task;
-                        planned["trigger"] = task["trigger"].clone();
-                        planned["inputs"] = task.get("inputs").cloned().unwrap_or_else(|| json!({}));
+                        let planned = with_other_tasks(planned.task, task);
                         Change::Replace(differences(known.client, name, &planned).await?)
                     }
                     _ => Change::Replace(differences(known.client, name, &planned.task).await?),

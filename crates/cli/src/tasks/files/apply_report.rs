@@ -6,16 +6,18 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
+use escapement_documents::tasks::minimal_fields;
+use escapement_formats::yaml;
+use escapement_service::hooks::input::{blind_approval, may_publish};
 use serde_json::{Value, json};
 
+use super::action_difference::action_difference;
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
-use super::setting::SettingId;
+use super::export_portability::steps_of;
+use super::manifest::Manifest;
+use super::setting::{SettingId, SettingKind};
 use super::setting_credentials::sends_mail;
-
-/// Fields of a task whose values are not printed: they can hold credentials, and the output often ends up in a
-/// CI log.
-const UNPRINTED_FIELDS: [&str; 2] = ["action", "steps"];
 
 pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let named = |is_selected: fn(&Change) -> bool| -> Vec<&str> {
@@ -53,8 +55,24 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
             Change::Replace(fields) => {
                 let names: Vec<&str> = fields.iter().map(|change| &*change.field).collect();
                 lines.push(format!("change  {name}: {}", names.join(", ")));
-                let printed = fields.iter().filter(|change| !UNPRINTED_FIELDS.contains(&&*change.field));
-                lines.extend(printed.map(|field| format!("          {}", difference(field))));
+                for field in fields {
+                    match &*field.field {
+                        "action" => lines.extend(
+                            action_difference(&field.before, &field.after)
+                                .iter()
+                                .map(|line| format!("        {line}")),
+                        ),
+                        "trigger"
+                            if field.before["type"] == "schedules" || field.after["type"] == "schedules" =>
+                        {
+                            let minimal =
+                                |trigger| minimal_fields(&json!({ "trigger": trigger }), &Value::Null).into();
+                            let changed = yaml::difference(&minimal(&field.before), &minimal(&field.after));
+                            lines.extend(changed.iter().map(|line| format!("        {line}")));
+                        }
+                        _ => lines.push(format!("          {}", difference(field))),
+                    }
+                }
             }
             Change::None => {}
         }
@@ -84,6 +102,23 @@ pub(crate) fn note_kept_pauses(tasks: &[PlannedChange]) {
             "note: a paused task stays paused unless its file has `state: active`: {}",
             names.join(", ")
         )));
+    }
+}
+
+/// Warns of `not_requester` behind a hook that this input creates or changes. The node has checked against the stored ones.
+pub(crate) fn warn_of_blind_approvals(plan: &Plan) {
+    let hooks =
+        plan.settings.writes().filter(|it| it.id.kind == SettingKind::Hook && it.body["sender"].is_null());
+    for hook in hooks {
+        for Manifest { source, task, .. } in plan.tasks.iter().map(|step| &step.manifest) {
+            let events = hook.body["event"].as_str().zip(task["trigger"]["name"].as_str());
+            let approval = steps_of(task).find(|(_, step)| step["approval"]["not_requester"] == true);
+            if let Some((step, _)) =
+                approval.filter(|_| events.is_some_and(|(hook, task)| may_publish(hook, task)))
+            {
+                note(&visible(&format!("warning: {source}: {}", blind_approval(step, &hook.id.name))));
+            }
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use escapement_security::secrets_named;
 use serde_json::Value;
 
 use super::apply::{Change, PlannedChange};
+use super::export_portability::{STEP_LISTS, steps_of};
 use super::manifest::{Definitions, Manifest};
 use super::setting::{Setting, SettingId, SettingKind};
 use super::setting_credentials::{hidden, keep_stored, masked_fields};
@@ -141,7 +142,7 @@ impl SettingsPlan {
         // The node checks a share only when its task is written.
         let written = steps.iter().filter(|step| !matches!(step.change, Change::None));
         for Manifest { source, name, task } in written.map(|step| &step.manifest) {
-            for (pool, share) in task["resources"].as_object().into_iter().flatten() {
+            for (pool, share) in shares(task) {
                 if let Some(Some(capacity)) = capacities.get(pool.as_str())
                     && share.as_u64().is_some_and(|share| share > *capacity)
                 {
@@ -186,8 +187,18 @@ impl SettingsPlan {
         if let Some(Value::Array(names)) = task.get_mut("calendars") {
             names.retain(|name| !name.as_str().is_some_and(|name| is_pending(SettingKind::Calendar, name)));
         }
-        if let Some(Value::Object(shares)) = task.get_mut("resources") {
-            shares.retain(|name, _| !is_pending(SettingKind::Pool, name));
+        let remove_pools = |owner: &mut Value| {
+            if let Some(Value::Object(shares)) = owner.get_mut("resources") {
+                shares.retain(|name, _| !is_pending(SettingKind::Pool, name));
+            }
+        };
+        remove_pools(&mut task);
+        for place in STEP_LISTS {
+            task.pointer_mut(place)
+                .and_then(Value::as_object_mut)
+                .into_iter()
+                .flatten()
+                .for_each(|(_, step)| remove_pools(step));
         }
         task
     }
@@ -240,10 +251,19 @@ impl SettingsPlan {
     }
 }
 
+/// The shares of pools that a task and its steps claim.
+fn shares(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    steps_of(task)
+        .map(|(_, step)| step)
+        .chain([task])
+        .filter_map(|owner| owner["resources"].as_object())
+        .flatten()
+}
+
 /// The calendars and pools that a task or a notification needs.
 fn references(definition: &Value) -> impl Iterator<Item = SettingId> {
     let calendars = definition["calendars"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let pools = definition["resources"].as_object().into_iter().flatten();
+    let pools = shares(definition);
     let calendars = calendars.map(|name| SettingId::new(SettingKind::Calendar, name));
     calendars.chain(pools.map(|(name, _)| SettingId::new(SettingKind::Pool, name)))
 }

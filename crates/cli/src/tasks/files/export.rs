@@ -9,7 +9,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_documents::tasks::{self, minimal_fields};
+use escapement_documents::tasks::{self, lift_finally, minimal_fields};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::tasks::task::TaskPlan;
@@ -169,7 +169,9 @@ async fn defaults(client: &Client) -> Value {
 
 /// The minimal definition of a task, with its predecessors referenced by name.
 fn definition(task: &Value, names: &BTreeMap<&str, Value>, defaults: &Value) -> Value {
-    let mut definition = minimal_fields(task, defaults).into();
+    let mut fields = minimal_fields(task, defaults);
+    lift_finally(&mut fields);
+    let mut definition = fields.into();
     rename_predecessors(&mut definition, |id| names.get(id)?.as_str().map(str::to_owned));
     definition
 }

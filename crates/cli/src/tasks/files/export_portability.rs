@@ -8,13 +8,22 @@ use serde_json::{Value, json};
 const SCHEDULE_FIELDS: [&str; 7] =
     ["start_at", "end_at", "max_runs", "calendars", "jitter", "deadline", "inputs"];
 
-/// A task's predecessors, as they are written.
+/// Where a document can have steps.
+pub(crate) const STEP_LISTS: [&str; 3] = ["/steps", "/finally", "/action/steps"];
+
+/// The steps of a document, by name.
+pub(crate) fn steps_of(task: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    STEP_LISTS.into_iter().filter_map(|place| task.pointer(place)?.as_object()).flatten()
+}
+
+/// A task's predecessors and the tasks that it calls, as they are written.
 pub(crate) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
-    task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str)
+    let called = steps_of(task).map(|(_, step)| &step["call"]["task"]);
+    task["trigger"]["tasks"].as_array().into_iter().flatten().chain(called).filter_map(Value::as_str)
 }
 
 /// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs`, in `parameters` and in
-/// the conditions of steps.
+/// the conditions and calls of steps.
 pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Option<String>) {
     let mut prefixes = Vec::new();
     for entry in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -42,7 +51,13 @@ pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
             *from = renamed.into();
         }
     }
-    for place in ["/steps", "/action/steps"] {
+    for place in STEP_LISTS {
+        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
+        for called in steps.filter_map(|(_, step)| step.pointer_mut("/call/task")) {
+            if let Some(renamed) = called.as_str().and_then(&rename) {
+                *called = renamed.into();
+            }
+        }
         let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
         for condition in steps.filter_map(|(_, step)| step.get_mut("if")?.as_object_mut()) {
             let entries = std::mem::take(condition).into_iter();
@@ -51,15 +66,57 @@ pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Opt
     }
 }
 
-/// The field of a trigger that defaults to the task's creation time.
-fn origin_field(task: &Value) -> Option<&'static str> {
-    (task["trigger"]["type"] == "interval").then_some("anchor")
+/// A substitute for a task that refers to tasks that do not exist yet, so that the rest of it can be validated.
+pub(crate) fn without_other_tasks(task: &Value) -> Value {
+    let mut task = task.clone();
+    if task["trigger"]["type"] == "after" {
+        task["trigger"] = json!({ "type": "manual" });
+        task.as_object_mut().map(|fields| fields.remove("inputs"));
+    }
+    for place in STEP_LISTS {
+        let steps = task.pointer_mut(place).and_then(Value::as_object_mut).into_iter().flatten();
+        for fields in steps.filter_map(|(_, step)| step.as_object_mut()) {
+            if fields.remove("call").is_some() {
+                fields.entry("action").or_insert(json!({ "type": "builtin", "operation": "noop" }));
+            }
+        }
+    }
+    task
+}
+
+/// Reverses [`without_other_tasks`] in the document that the node has planned.
+pub(crate) fn with_other_tasks(mut planned: Value, written: &Value) -> Value {
+    if written["trigger"]["type"] == "after" {
+        planned["trigger"] = written["trigger"].clone();
+        planned["inputs"] = written.get("inputs").cloned().unwrap_or_else(|| json!({}));
+    }
+    for (name, step) in steps_of(written).filter(|(_, step)| step["call"].is_object()) {
+        planned["action"]["steps"][name]["call"] = step["call"].clone();
+        planned["action"]["steps"][name]["action"] = Value::Null;
+    }
+    planned
+}
+
+/// The pointers to a task's intervals, whose `anchor` defaults to the task's creation time.
+fn intervals(task: &Value) -> Vec<String> {
+    let listed = (0..task["trigger"]["schedules"].as_array().map_or(0, Vec::len))
+        .map(|it| format!("/trigger/schedules/{it}"));
+    let is_interval =
+        |pointer: &String| task.pointer(pointer).is_some_and(|trigger| trigger["type"] == "interval");
+    listed.chain(["/trigger".into()]).filter(is_interval).collect()
+}
+
+fn anchor<'a>(task: &'a Value, interval: &str) -> Option<&'a Value> {
+    task.pointer(interval)?.get("anchor").filter(|anchor| !anchor.is_null())
 }
 
 /// Adds to an exported definition what another cluster could not know about the stored task.
 pub(crate) fn make_explicit(definition: &mut Value, stored: &Value) {
-    if let Some(field) = origin_field(stored).filter(|field| stored["trigger"][*field].is_null()) {
-        definition["trigger"][field] = stored["created_at"].clone();
+    for interval in intervals(stored).iter().filter(|interval| anchor(stored, interval).is_none()) {
+        definition
+            .pointer_mut(interval)
+            .into_iter()
+            .for_each(|it| it["anchor"] = stored["created_at"].clone());
     }
     if stored["state"] == "finished" {
         definition["state"] = json!("finished");
@@ -69,19 +126,21 @@ pub(crate) fn make_explicit(definition: &mut Value, stored: &Value) {
 /// Whether [`fit_to_cluster`] could change a definition.
 pub(crate) fn depends_on_cluster(definition: &Value) -> bool {
     definition["state"] == "finished"
-        || origin_field(definition).is_some_and(|field| !definition["trigger"][field].is_null())
+        || intervals(definition).iter().any(|interval| anchor(definition, interval).is_some())
 }
 
 /// Reverses [`make_explicit`], given the task of this name in the cluster. Returns whether the trigger was
 /// removed: a task that finished elsewhere must not fire again, but other tasks may still refer to it.
 pub(crate) fn fit_to_cluster(definition: &mut Value, stored: Option<&Value>) -> bool {
-    if let Some((stored, field)) = stored.zip(origin_field(definition))
-        && origin_field(stored) == Some(field)
-        && stored["trigger"][field].is_null()
-        && definition["trigger"][field] == stored["created_at"]
-        && let Some(trigger) = definition["trigger"].as_object_mut()
-    {
-        trigger.remove(field);
+    for interval in stored.map(intervals).unwrap_or_default() {
+        let implied =
+            stored.filter(|stored| anchor(stored, &interval).is_none()).map(|stored| &stored["created_at"]);
+        if anchor(definition, &interval) == implied {
+            definition
+                .pointer_mut(&interval)
+                .and_then(Value::as_object_mut)
+                .map(|fields| fields.remove("anchor"));
+        }
     }
     let is_manual = |task: &Value| task["trigger"]["type"] == "manual";
     let loses_trigger = !is_manual(definition) && stored.is_none_or(is_manual);

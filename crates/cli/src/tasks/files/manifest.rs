@@ -23,7 +23,8 @@ const EXTENSIONS: [&str; 4] = ["yaml", "yml", "toml", "json"];
 /// Maximum file size.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Fields that are written first.
-const LEADING_FIELDS: [&str; 7] = ["name", "description", "kind", "trigger", "parameters", "action", "steps"];
+const LEADING_FIELDS: [&str; 9] =
+    ["name", "description", "kind", "trigger", "parameters", "title", "action", "steps", "finally"];
 
 /// A task definition from a file.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,7 +1,7 @@
 //! Compares a hook in a definition file with the stored one, whose secret the node does not return.
 
 use escapement_service::hooks::input::{MASK, referenced_secret};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::apply_settings::{FieldChange, SettingChange};
 
@@ -17,7 +17,11 @@ pub(crate) fn compare_hook(wanted: &Value, stored: Option<&Value>) -> Result<Set
     let Some(stored) = stored else { return Ok(SettingChange::Create) };
     let change =
         |field: &str, after| FieldChange { field: field.into(), before: stored[field].clone(), after };
-    let differing = ["verify", "event", "types"].into_iter().filter(|field| stored[*field] != wanted[*field]);
+    // The node omits empty subjects.
+    let differs = |field: &&str| {
+        stored[*field] != wanted[*field] && (wanted[*field] != json!({}) || !stored[*field].is_null())
+    };
+    let differing = ["verify", "event", "types", "sender", "subjects"].into_iter().filter(differs);
     let mut changes: Vec<FieldChange> = differing.map(|field| change(field, wanted[field].clone())).collect();
     match secret {
         // A value cannot be compared, so it is always sent. The node stores nothing if it is the same.
@@ -30,8 +34,6 @@ pub(crate) fn compare_hook(wanted: &Value, stored: Option<&Value>) -> Result<Set
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn hook(verify: &str, secret: &str) -> Value {

@@ -148,15 +148,17 @@ async fn a_confirmed_rotation_revokes_a_ping_url_or_key() {
 }
 
 #[actix_web::test]
-async fn an_incident_is_acknowledged_for_the_chosen_time() {
+async fn a_problem_is_listed_once_and_acknowledged_for_the_chosen_time() {
     let api = start();
     let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
-    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&channel)).await.expect(201);
+    for path in ["/api/notifications/ops", "/api/notifications/qa"] {
+        api.send_as_admin(ApiRequest::of(Method::PUT, path).json(&channel)).await.expect(201);
+    }
     let path = ping_path(&api, &monitor(&api, "backup").await).await;
     let opening = async {
         assert_eq!(ping(&api, &format!("{path}/fail")).await, 200);
         for _ in 0..500 {
-            if get_page(&api, "/incidents", Viewer).await.text.contains(">backup<") {
+            if get_page(&api, "/incidents", Viewer).await.text.contains("#1, qa #1") {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -165,6 +167,7 @@ async fn an_incident_is_acknowledged_for_the_chosen_time() {
     tokio::select! {
         () = opening => {}
         ended = api.node.service.notification_service().notify_next("acme", "ops") => panic!("{ended:?}"),
+        ended = api.node.service.notification_service().notify_next("acme", "qa") => panic!("{ended:?}"),
     }
     assert!(!page_with(&api, "/incidents", Viewer, &["Failed 1 time"]).await.contains("/acknowledge"));
     let list = page_with(&api, "/incidents", Operator, &["1 incident needs attention"]).await;
@@ -217,8 +220,38 @@ async fn a_run_opens_with_its_matrix_and_marks_a_waiting_approval() {
     let action = json!({ "type": "workflow", "steps": { "test": test, "gate": { "approval": {} } } });
     let task = text(&api.create(with(manual("release"), json!({ "action": action }))).await, "id");
     let run = api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202);
-    let parts = ["0 of 2 done", "Items of test", "shard=b", "needs approval"];
+    let parts = ["2 items", "shard=b", "Needs approval", "#1 ·"];
     page_with(&api, &format!("/executions/{}", text(&run, "id")), Viewer, &parts).await;
+}
+
+#[actix_web::test]
+async fn a_failed_run_opens_with_its_cause_and_asks_before_a_retry_discards_an_approval() {
+    let api = start();
+    api.node.worker(Programs::Any);
+    api.node.outputs.lines.lock().insert(1, vec!["error: disk full"]);
+    let deploy = json!({ "needs": ["gate"], "action": manual("any")["action"] });
+    let action = json!({ "type": "workflow", "steps": { "gate": { "approval": {} }, "deploy": deploy } });
+    let task = text(&api.create(with(manual("release"), json!({ "action": action }))).await, "id");
+    let id = text(&api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202), "id");
+    let run = format!("/executions/{id}");
+    let approval = api.get("/api/approvals").await.expect(200)["items"][0].take();
+    let fields = [("digest", &*text(&approval, "digest")), ("comment", "go ahead")];
+    let decided =
+        submit(&api, &format!("/approvals/{}/approve", text(&approval, "id")), Admin, &fields).await;
+    assert_eq!(decided.header("location"), Some(&*run));
+    let steps = api.get(&format!("/api/runs/{id}")).await.expect(200)["steps"].take();
+    api.node.fail(text(&steps[1], "execution_id").parse().expect("an id"));
+
+    page_with(&api, &run, Admin, &["error: disk full", "ada approved it", "go ahead", "Repeats deploy."])
+        .await;
+    page_with(&api, "/", Viewer, &["error: disk full", "Signed in as <b>vera"]).await;
+    page_with(&api, &format!("/tasks/{task}"), Viewer, &["Last run #1 failed", "m-fail", "class=\"graph\""])
+        .await;
+    let asked = submit(&api, &format!("{run}/steps/gate/retry"), Admin, &[]).await;
+    assert!(asked.status == 200 && asked.text.contains("This repeats gate, deploy."), "{}", asked.text);
+    assert_eq!(api.get(&format!("/api/runs/{id}")).await.expect(200)["status"], "failed");
+    assert_eq!(submit(&api, &format!("{run}/steps/gate/retry?confirmed"), Admin, &[]).await.status, 303);
+    page_with(&api, &run, Admin, &["Review approval: gate"]).await;
 }
 
 #[actix_web::test]

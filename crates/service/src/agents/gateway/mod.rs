@@ -11,6 +11,7 @@ mod identity;
 mod instances;
 mod loans;
 mod orders;
+mod progress;
 mod sync;
 mod uploads;
 mod waiters;
@@ -72,9 +73,11 @@ impl Gateway {
 impl AgentService<'_> {
     /// Starts serving agents, with background tasks on the current `LocalSet`. Only the first call has an effect.
     pub fn start_gateway(self, dependencies: GatewayDependencies) {
+        let output = dependencies.output.clone();
         if self.gateway.dependencies.set(dependencies).is_err() {
             return;
         }
+        tokio::task::spawn_local(progress::record(self.gateway.clone(), self.deps.machine.clone(), output));
         let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
         tokio::task::spawn_local(async move { gateway.batcher.run(&*leader).await });
         let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());

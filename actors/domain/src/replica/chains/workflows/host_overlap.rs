@@ -97,12 +97,15 @@ impl ApplyContext<'_> {
         runs.filter(|run| run.id != execution.run()).filter_map(|run| self.item_on(run, host)?).collect()
     }
 
-    /// The executions of other runs on a host, if the policy applies to this run's. Retries and timers are exempt.
+    /// The executions of other runs on a host, if the policy applies to this run's. Retries, timers and calls are exempt.
     pub(super) fn rivals_on_host(&self, whole: &Execution, plan: &Plan, host: &str) -> Vec<&Arc<Execution>> {
         let applies = self.replica.format >= instance::FORMAT
             && whole.rules.overlap != Overlap::Allow
             && whole.attempts == 1
-            && !matches!(whole.occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. })
+            && !matches!(
+                whole.occurrence,
+                Occurrence::Backfill { .. } | Occurrence::Timer { .. } | Occurrence::Called { .. }
+            )
             && independent_step(plan).is_some();
         if applies { self.open_on_host(whole, host) } else { Vec::new() }
     }

@@ -6,6 +6,8 @@
 //! Invariant: a run ends only when none of its steps is open, so its resources are held until then.
 
 mod approvals;
+mod calls;
+mod deadlock;
 mod host_overlap;
 mod moves;
 mod retry;
@@ -28,9 +30,10 @@ use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::Replica;
+use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
-use crate::workflow::{Plan, WorkflowEvent};
+use crate::workflow::{NUMBERS_FORMAT, Plan, WorkflowEvent};
 
 /// The open runs of workflows.
 #[derive(Clone, Debug, Default)]
@@ -146,17 +149,15 @@ impl Replica {
     }
 
     /// Handles the end of a step's execution.
-    pub(in crate::replica) fn step_ended(
-        &mut self,
-        open: &Execution,
-        status: Status,
-        result: Option<&Sealed>,
-    ) {
+    pub(in crate::replica) fn step_ended(&mut self, open: &Execution, status: Status, event: &Event) {
         let Occurrence::Step { run, step, item, .. } = open.occurrence else { return };
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
-            run.ended(step, item, open.id, status, result);
+            if status.is_failure() && format >= NUMBERS_FORMAT {
+                run.note_failure(step, open, &calls::error_in(event));
+            }
+            run.ended(step, item, open.id, status, result_in(event));
             if !was_stopped && run.has_reached_failure_limit(step) {
                 run.stop_waiting_hosts(step, |id| {
                     executions.get(id).is_none_or(|open| has_begun(open, format))
@@ -183,7 +184,9 @@ impl Replica {
         let tenant = record.header.tenant;
         match &record.event {
             Event::TaskStarted { execution, attempt, holder: Holder::Cluster { .. }, .. } => {
-                let Some(open) = self.executions.get(execution) else { return };
+                let Some(open) = self.executions.get(execution).filter(|_| !execution.is_step()) else {
+                    return;
+                };
                 if !self.workflows.runs.contains_key(execution) {
                     let requesters =
                         open.binding.iter().flat_map(|binding| &binding.requesters).cloned().collect();
@@ -197,7 +200,8 @@ impl Replica {
                     );
                     self.workflows.runs.insert(*execution, Arc::new(run));
                 }
-                self.workflows.change(*execution, |run| run.round = *attempt);
+                let is_called = open.caller().is_some();
+                self.workflows.change(*execution, |run| (run.round, run.is_called) = (*attempt, is_called));
             }
             Event::Workflow(event, _) => self.evolve_workflow(record, event),
             // Most records concern no workflow.
@@ -220,6 +224,7 @@ impl Replica {
                     .change(*run, |run| run.ended((*step).into(), None, *execution, Status::Skipped, None));
             }
             Event::TaskCancelRequested { execution, cause, .. } => {
+                self.call_is_stopping(*execution);
                 match self.executions.get(execution).map(|open| open.occurrence) {
                     Some(Occurrence::Step { run, .. }) => {
                         self.workflows.change(run, |run| run.step_is_stopping(*execution));

@@ -81,6 +81,11 @@ impl ApplyContext<'_> {
         let Some(next) = run.next_move() else { return false };
         // Every record of a run searches its steps for the next move.
         self.charge(run.plan.steps.iter().map(|step| VISIT_COST + step.needs.len()).sum());
+        if let Move::Call(step) = next {
+            let Some(call) = run.calls.get(&step).cloned() else { return false };
+            self.continue_call(step, call);
+            return true;
+        }
         let stopped =
             if let Move::Stop(step) = next { self.replica.executions.get(&step).cloned() } else { None };
         for event in
@@ -89,7 +94,14 @@ impl ApplyContext<'_> {
             if matches!(event, Event::TaskCompleted { .. }) {
                 self.record_passed_deadlines(whole.tenant, whole.task);
             }
+            let call = match &event {
+                Event::TaskScheduled { execution, binding: Some(binding), .. } => {
+                    binding.callee.as_ref().map(|_| *execution)
+                }
+                _ => None,
+            };
             self.record(whole.tenant, event);
+            call.into_iter().for_each(|step| self.start_call(&whole, step));
         }
         stopped.iter().for_each(|step| self.continue_after(step));
         self.continue_after(&whole);
@@ -133,6 +145,7 @@ impl Decider<'_, '_> {
                 None => self.start_item(step, item),
             },
             Move::Finish => vec![self.finished()],
+            Move::Call(_) => Vec::new(),
         }
     }
 
@@ -232,13 +245,23 @@ impl Decider<'_, '_> {
         };
         if let Some(approval) = planned.ancestors.iter().find(is_ungranted)
             && !planted::has(Bug::BypassedApproval)
+            && (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
         {
             return Some(SkipReason::NotApproved { step: plan.steps[*approval].name.clone(), since });
         }
         if self.run.forced == Some(position(step)) {
             return None;
         }
+        if planned.step.is_finally {
+            let mut others = (0..plan.steps.len()).filter(|other| !plan.steps[*other].step.is_finally);
+            let has_succeeded = self.run.stopped.is_none()
+                && others.all(|other| matches!(status(other), Some(Status::Succeeded | Status::Skipped)));
+            if planned.step.when == if has_succeeded { When::Failed } else { When::Succeeded } {
+                return Some(SkipReason::RunOutcome { has_succeeded, since: Since });
+            }
+        }
         let condition = match planned.step.when {
+            _ if planned.step.is_finally => AfterCondition::AllDone,
             When::Succeeded => AfterCondition::AllSucceeded,
             When::Failed => AfterCondition::AnyFailed,
             When::Always => AfterCondition::AllDone,
@@ -308,6 +331,17 @@ impl Decider<'_, '_> {
 
     fn scheduled(&self, step: usize, item: Option<u32>, held: bool) -> Event {
         let (execution, occurrence) = self.identify(step, item);
+        let mut binding = self.binding(step, item);
+        let callee = self.run.plan.steps[step].step.call().map(|call| {
+            let resumed =
+                self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
+            let called = Occurrence::Called { step: execution, since: Since };
+            Box::new(resumed.unwrap_or_else(|| ExecutionId::of(call.task, called, self.now)))
+        });
+        // A call never waits in the queue. One whose matrix is invalid is held too, and calls nothing.
+        let callee = callee.filter(|_| !held);
+        let held = held || callee.is_some();
+        Arc::make_mut(&mut binding).callee = callee;
         Event::TaskScheduled {
             slot: self.whole.slot,
             task: self.whole.task,
@@ -317,7 +351,8 @@ impl Decider<'_, '_> {
             task_version: self.whole.task_version,
             next: self.next(),
             held,
-            binding: Some(self.binding(step, item)),
+            binding: Some(binding),
+            number: 0,
         }
     }
 
@@ -350,7 +385,10 @@ impl Decider<'_, '_> {
             return execution_rules::stopped(self.whole, cause, Some(ended(failure)));
         }
         let failed = named(Status::is_failure);
-        if let Some(first) = failed.first() {
+        let result = self.run.result();
+        let cause = self.run.first_failure.as_ref();
+        let first = cause.and_then(|(step, _)| self.run.plan.steps.get(usize::from(*step)));
+        if let Some(first) = first.map(|planned| format!("`{}`", planned.name)).or(failed.first().cloned()) {
             let hosts =
                 self.run.steps.iter().map(|state| &state.rollout).find(|rollout| rollout.failures > 0);
             let error = match failed.len() {
@@ -359,14 +397,15 @@ impl Decider<'_, '_> {
                     total => format!("it failed on {} of {total} hosts", hosts.failures),
                 },
                 1 => format!("step {first} failed"),
-                count => format!("step {first} and {} more failed", count - 1),
+                count => format!("step {first} and {} more failed", count.saturating_sub(1)),
             };
+            let error = cause.map_or(error.clone(), |(_, cause)| format!("{error}: {cause}"));
             let ended = ended(Some((FailureClass::Other, error)));
             let cause = GiveUpCause::StepFailed { since: Since };
-            return Event::TaskFailed { task, execution, ended, result: None, cause };
+            return Event::TaskFailed { task, execution, ended, result, cause };
         }
         if named(|status| status == Status::Cancelled).is_empty() {
-            Event::TaskCompleted { task, execution, ended: ended(None), result: None }
+            Event::TaskCompleted { task, execution, ended: ended(None), result }
         } else {
             let cause = CancelCause::StepCancelled { since: Since };
             Event::TaskCancelled { task, execution, cause, ended: Some(ended(None)) }

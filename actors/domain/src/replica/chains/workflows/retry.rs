@@ -33,8 +33,8 @@ impl ApplyContext<'_> {
             return Err(Rejection::Workflow(WorkflowRejection::NoSuchStep, Since));
         }
         let first = reopening.binding.iter().flat_map(|binding| &binding.requesters);
-        let requesters: BTreeSet<_> =
-            recalled.requesters.iter().chain(first).cloned().chain([self.owner()]).collect();
+        let own = self.client.map(|client| &client.subject);
+        let requesters: BTreeSet<_> = recalled.requesters.iter().chain(first).chain(own).cloned().collect();
         Ok(Some(WorkflowEvent::WorkflowResumed {
             task: task.id,
             run: reopening.execution,
@@ -63,12 +63,17 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
             continue;
         };
         if recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped)) {
-            kept.push(KeptStep { succeeded: Vec::new(), hosts: Vec::new(), ..before.clone() });
+            kept.push(KeptStep {
+                succeeded: Vec::new(),
+                hosts: Vec::new(),
+                calls: Vec::new(),
+                ..before.clone()
+            });
             continue;
         }
         repeated.insert(position);
         let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
-        if !succeeded.is_empty() || !before.hosts.is_empty() {
+        if !succeeded.is_empty() || !before.hosts.is_empty() || !before.calls.is_empty() {
             let results =
                 before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
             kept.push(KeptStep { status: None, results, ..before.clone() });

@@ -5,14 +5,21 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::calls::CallMove;
 use super::rollout::Rollout;
 use crate::codec::Since;
-use crate::execution::state::{CancelCause, Occurrence, Status};
+use crate::command::Reopening;
+use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
-use crate::limits::{MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
+use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
 use crate::task::sealed::Sealed;
-use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, When};
+use crate::template::first_line;
+use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
+
+/// Bytes of an item and of its error in the error of the run.
+const ITEM_BYTES_MAX: usize = 100;
+const ERROR_BYTES_MAX: usize = 400;
 
 /// An open run of a workflow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,6 +39,15 @@ pub struct WorkflowRun {
     /// Open steps that have yet to be cancelled.
     to_stop: BTreeSet<ExecutionId>,
     pub(super) steps: Vec<StepState>,
+    /// Whether a step has called it, and so takes its results.
+    #[serde(with = "Since::<23>")]
+    pub(super) is_called: bool,
+    /// The moves that are due for calls, by the execution of their step.
+    #[serde(with = "Since::<23>")]
+    pub(super) calls: BTreeMap<ExecutionId, CallMove>,
+    /// The step that failed first, and its host or item with the error.
+    #[serde(with = "Since::<23>")]
+    pub(super) first_failure: Option<(u16, Arc<str>)>,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -43,7 +59,7 @@ pub(super) struct StepState {
     is_decided: bool,
     /// How it ended.
     pub(super) status: Option<Status>,
-    open: BTreeSet<ExecutionId>,
+    pub(super) open: BTreeSet<ExecutionId>,
     /// Its matrix, while items remain.
     pub(super) matrix: Option<Arc<Matrix>>,
     /// The number of items of its matrix.
@@ -61,6 +77,9 @@ pub(super) struct StepState {
     /// The sequence of the record that has its matrix.
     #[serde(with = "Since::<23>")]
     pub(super) matrix_record: Option<u64>,
+    /// The called executions that a retry continues, by item.
+    #[serde(with = "Since::<23>")]
+    pub(super) kept_calls: BTreeMap<u32, Arc<Reopening>>,
 }
 
 /// What a run does next.
@@ -72,6 +91,8 @@ pub(super) enum Move {
     Decide(usize),
     /// Starts an item of a step's matrix, or skips a host.
     StartItem(usize, u32),
+    /// Stops the call of a step, or ends the step.
+    Call(ExecutionId),
     /// Ends the run.
     Finish,
 }
@@ -104,6 +125,9 @@ impl WorkflowRun {
             forced: None,
             stopped: None,
             to_stop: BTreeSet::new(),
+            is_called: false,
+            calls: BTreeMap::new(),
+            first_failure: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
         }
@@ -167,6 +191,9 @@ impl WorkflowRun {
         if self.round == 0 {
             return None;
         }
+        if let Some((step, _)) = self.calls.first_key_value() {
+            return Some(Move::Call(*step));
+        }
         if let Some(execution) = self.to_stop.first() {
             return Some(Move::Stop(*execution));
         }
@@ -192,7 +219,8 @@ impl WorkflowRun {
 
     fn has_room(&self, state: &StepState, planned: &PlannedStep) -> bool {
         let Some(hosts) = &planned.each_host else {
-            let parallel = planned.step.max_parallel.unwrap_or(u32::MAX).clamp(1, MATRIX_PARALLEL_MAX);
+            let default = planned.step.call().map_or(u32::MAX, |_| CALLS_PARALLEL);
+            let parallel = planned.step.max_parallel.unwrap_or(default).clamp(1, MATRIX_PARALLEL_MAX);
             return state.open.len() < parallel as usize;
         };
         self.stops(planned)
@@ -212,12 +240,9 @@ impl WorkflowRun {
         self.to_stop.extend(waiting.filter(|id| !has_started(id)));
     }
 
-    /// Whether the run's cancellation applies to a step. Nothing runs for a deleted task, and nobody is asked to
-    /// approve a stopped run.
+    /// Whether the run's cancellation applies to a step. Nothing runs for a deleted task.
     pub(super) fn stops(&self, planned: &PlannedStep) -> bool {
-        let cleans_up = planned.step.when == When::Always
-            && planned.step.approval().is_none()
-            && !planted::has(Bug::SkippedCleanUp);
+        let cleans_up = planned.step.cleans_up() && !planted::has(Bug::SkippedCleanUp);
         self.stopped.is_some_and(|cause| cause == CancelCause::TaskDeleted || !cleans_up)
     }
 
@@ -265,6 +290,19 @@ impl WorkflowRun {
         }
     }
 
+    pub(super) fn note_failure(&mut self, step: usize, open: &Execution, error: &str) {
+        if self.first_failure.is_some() {
+            return;
+        }
+        let item = open
+            .host()
+            .map(ToString::to_string)
+            .or_else(|| Some(item_label(&self.item_of(open.occurrence)?)));
+        let item = item.map(|item| first_line(&item, ITEM_BYTES_MAX) + ": ").unwrap_or_default();
+        self.first_failure =
+            Some((super::moves::position(step), (item + &first_line(error, ERROR_BYTES_MAX)).into()));
+    }
+
     pub(super) fn ended(
         &mut self,
         step: usize,
@@ -274,10 +312,11 @@ impl WorkflowRun {
         result: Option<&Sealed>,
     ) {
         self.to_stop.remove(&execution);
+        self.calls.remove(&execution);
         let Some((state, planned)) = self.steps.get_mut(step).zip(self.plan.steps.get(step)) else { return };
         state.is_decided = true;
         state.open.remove(&execution);
-        if let Some(result) = result.filter(|_| planned.is_read) {
+        if let Some(result) = result.filter(|_| planned.is_read || self.is_called) {
             state.add_result(item.unwrap_or(0), result);
         }
         state.rollout.failures += u32::from(status.is_failure() && planned.each_host.is_some());
@@ -315,6 +354,7 @@ impl WorkflowRun {
             state.is_decided = step.status.is_some();
             state.status = step.status;
             state.rollout.kept_hosts.clone_from(&step.hosts);
+            state.kept_calls.extend(step.calls.iter().map(|(item, call)| (*item, Arc::new(call.clone()))));
             state.items = step.items.filter(|_| state.is_decided);
             if !planted::has(Bug::RepeatedItem) {
                 state.kept_items = step.succeeded.iter().copied().collect();

@@ -85,6 +85,19 @@ impl Replica {
 }
 
 impl WorkflowRun {
+    /// The result of a called run: an object with the results of its steps, as many as fit.
+    pub(super) fn result(&self) -> Option<Sealed> {
+        let (mut fields, mut bytes) = (Vec::new(), 0);
+        for (state, planned) in self.steps.iter().zip(&self.plan.steps).filter(|_| self.is_called) {
+            let field = state.result().map(|result| format!("{}:{result}", quoted(&planned.name)));
+            if let Some(field) = field.filter(|field| bytes + field.len() <= STEP_RESULTS_BYTES_MAX) {
+                bytes += field.len();
+                fields.push(field);
+            }
+        }
+        self.is_called.then(|| Sealed::in_clear(format!("{{{}}}", fields.join(",")).into_bytes()))
+    }
+
     fn steps_document(&self, steps: &BTreeSet<usize>) -> String {
         let entry = |step: &usize| {
             let state = &self.steps[*step];

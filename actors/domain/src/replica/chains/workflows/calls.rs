@@ -1,0 +1,218 @@
+//! Steps that call a task: they start its execution, pass on a cancellation, and end with its outcome.
+//!
+//! Invariant: a step that has called an execution ends only after it, so a run holds its pools while they are shared.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::moves::ended_without_worker;
+use crate::codec::Since;
+use crate::command::Reopening;
+use crate::event::{Event, GiveUpCause};
+use crate::execution::binding::{Binding, Caller};
+use crate::execution::decide as execution_rules;
+use crate::execution::failure::FailureClass;
+use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
+use crate::identifier::ExecutionId;
+use crate::json::Json;
+use crate::limits::{CALL_DEPTH_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, PARAMETER_VALUES_BYTES_MAX};
+use crate::planted::{self, Bug};
+use crate::replica::Replica;
+use crate::replica::apply::ApplyContext;
+use crate::replica::budget::JSON_BYTE_COST;
+use crate::replica::evolve::result_in;
+use crate::task::decide as task_rules;
+use crate::task::sealed::Sealed;
+use crate::task::state::Task;
+use crate::template::{self, SubstitutionError};
+use crate::workflow::Call;
+
+/// What a run must do next for one of its calls.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum CallMove {
+    /// Cancel the called execution.
+    Stop,
+    /// End the step as the called execution has ended.
+    Return { status: Status, result: Option<Sealed>, error: Arc<str> },
+}
+
+/// Why an execution did not succeed, from its last event. The texts are stored in events.
+pub(super) fn error_in(event: &Event) -> Arc<str> {
+    match event {
+        Event::TaskFailed { ended, .. } => ended.error.clone().unwrap_or_else(|| "it failed".into()),
+        Event::TaskTimedOut { cause: GiveUpCause::ApprovalExpired { .. }, .. } => {
+            "nobody approved in time".into()
+        }
+        Event::TaskTimedOut { cause: GiveUpCause::HostWait { .. }, .. } => {
+            "no host was available in time".into()
+        }
+        Event::TaskTimedOut { .. } => "it timed out".into(),
+        Event::TaskLost { .. } => "its worker was lost".into(),
+        _ => Arc::default(),
+    }
+}
+
+impl Replica {
+    /// Passes the end of an execution on to the step that waits for it.
+    pub(in crate::replica) fn callee_ended(&mut self, open: &Execution, status: Status, event: &Event) {
+        let Some(caller) = open.caller().filter(|caller| self.executions.contains_key(&caller.step)) else {
+            return;
+        };
+        let end = CallMove::Return { status, result: result_in(event).cloned(), error: error_in(event) };
+        self.workflows.change(caller.run, |run| drop(run.calls.insert(caller.step, end)));
+    }
+
+    /// Passes the cancellation of a step on to the execution that it called, and notes when that has received one.
+    pub(super) fn call_is_stopping(&mut self, id: ExecutionId) {
+        let Some(open) = self.executions.get(&id) else { return };
+        let callee = open.callee().and_then(|callee| self.executions.get(&callee));
+        if callee.is_some_and(|it| it.cancelling.is_none()) && !planted::has(Bug::UncancelledCall) {
+            self.workflows.change(open.run(), |run| _ = run.calls.entry(id).or_insert(CallMove::Stop));
+        }
+        if let Some(caller) = open.caller().filter(|caller| self.executions.contains_key(&caller.step)) {
+            self.workflows.change(caller.run, |run| drop(run.calls.remove(&caller.step)));
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// The execution that a retried step continues, unless it has been reopened since.
+    pub(super) fn resumable_call(
+        &self,
+        whole: &Execution,
+        step: usize,
+        item: Option<u32>,
+    ) -> Option<&Reopening> {
+        let kept = self.replica.workflow_run(whole.id)?.steps[step].kept_calls.get(&item.unwrap_or(0))?;
+        let is_outdated =
+            self.replica.reopened.get(&kept.execution).is_some_and(|(index, _)| *index > kept.as_of);
+        (!is_outdated && !self.replica.executions.contains_key(&kept.execution)).then_some(&**kept)
+    }
+
+    /// Starts the call of a step that was just opened, or fails the step.
+    pub(super) fn start_call(&mut self, whole: &Execution, id: ExecutionId) {
+        let Some(step) = self.replica.executions.get(&id).cloned() else { return };
+        let Occurrence::Step { step: position, item, .. } = step.occurrence else { return };
+        let Some(call) = self.replica.step_of(&step).and_then(|(.., planned)| planned.step.call()).cloned()
+        else {
+            return;
+        };
+        let resumed = self.resumable_call(whole, position.into(), item).cloned();
+        self.record_attempt(step.tenant, step.task, id, 1, Holder::Cluster { since: Since });
+        let caller = Some(Box::new(Caller { run: whole.id, step: id }));
+        let started = match (self.callable(whole, id, &call), resumed) {
+            (Err(error), _) => Err(error),
+            (Ok(_), Some(mut reopening)) => {
+                let mut binding =
+                    Binding { caller, ..reopening.binding.as_deref().cloned().unwrap_or_default() };
+                binding.requesters.extend(
+                    self.replica.workflow_run(whole.id).iter().flat_map(|run| &run.requesters).cloned(),
+                );
+                reopening.binding = Some(Arc::new(binding));
+                // The command that makes this move may be another tenant's.
+                let tenant = std::mem::replace(&mut self.tenant, whole.tenant);
+                self.record_reopened(&reopening);
+                self.tenant = tenant;
+                return;
+            }
+            (Ok(task), None) => self.values_of_call(&step, &call, task).map(|parameters| {
+                let binding = Binding { parameters, caller, ..Binding::default() };
+                let may_wait = !task.activity.open.is_empty() && !self.may_wait_for(task, whole);
+                task_rules::call(task, &self.replica.executions, id, may_wait, binding, self.at)
+            }),
+        };
+        let event = started.unwrap_or_else(|error| {
+            let ended = ended_without_worker(self.at, self.at, Some((FailureClass::Inputs, error)));
+            Event::TaskFailed {
+                task: step.task,
+                execution: id,
+                ended,
+                result: None,
+                cause: GiveUpCause::NotRetried,
+            }
+        });
+        self.record(whole.tenant, event);
+    }
+
+    fn callable(&self, whole: &Execution, step: ExecutionId, call: &Call) -> Result<&Task, String> {
+        let task = self.replica.task(whole.tenant, call.task).ok_or("the called task was deleted")?;
+        if self.replica.callers_from(whole.caller()).count() >= CALL_DEPTH_MAX {
+            return Err(format!("more than {CALL_DEPTH_MAX} calls would be nested"));
+        }
+        if task.activity.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX {
+            return Err(format!("the called task has {OPEN_EXECUTIONS_PER_TASK_MAX} open executions"));
+        }
+        // A run at the quota still opens one step at a time, and its call is the work of that step.
+        if self.replica.holds_too_many_values(whole.tenant) {
+            return Err("the tenant's open executions have too many bytes of parameter values".into());
+        }
+        if let Some(pool) = self.deadlocked_pool(whole.tenant, &task.rules, &Caller { run: whole.id, step }) {
+            return Err(format!(
+                "deadlock: the call needs the pool `{pool}`, which is held by runs that wait for their own calls; let the caller claim all that its calls need"
+            ));
+        }
+        Ok(task)
+    }
+
+    /// Each attempt of the called task validates the values.
+    fn values_of_call(&self, step: &Execution, call: &Call, task: &Task) -> Result<Option<Sealed>, String> {
+        if call.parameters.is_empty() {
+            return Ok(None);
+        }
+        let document = self.replica.values_of(step).map(|values| values.document).unwrap_or_default();
+        let templates: usize = call.parameters.values().map(String::len).sum();
+        self.charge(task.definition.size() + JSON_BYTE_COST * (document.len() + templates));
+        let document = Json::parse(&document).unwrap_or_else(Json::null);
+        let declared = task.definition.open_definition().map(|it| it.parameters).unwrap_or_default();
+        let (mut values, mut bytes_left) = (std::collections::BTreeMap::new(), PARAMETER_VALUES_BYTES_MAX);
+        for (name, text) in &call.parameters {
+            if !declared.contains_key(name) {
+                return Err(format!("the called task has no parameter `{name}`"));
+            }
+            let mut value = Json::parse(text).unwrap_or_else(Json::null);
+            template::substitute(&mut value, &document, &mut bytes_left).map_err(|error| match error {
+                SubstitutionError::Missing(reference) => format!("`{{{{{reference}}}}}` has no value"),
+                SubstitutionError::TooLong => format!("the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes"),
+            })?;
+            values.insert(name.clone(), value);
+        }
+        Ok(Some(Sealed::in_clear(Json::Object(values).to_string().into_bytes())))
+    }
+
+    /// Makes the move that is due for the call of a step.
+    pub(super) fn continue_call(&mut self, id: ExecutionId, next: CallMove) {
+        let Some(step) = self.replica.executions.get(&id).cloned() else { return };
+        let CallMove::Return { status, result, error } = next else {
+            let Some(callee) = step.callee().and_then(|it| self.replica.executions.get(&it)).cloned() else {
+                return;
+            };
+            if let Some(event) = execution_rules::stop(&callee, CancelCause::CallerStopped { since: Since }) {
+                self.record(step.tenant, event);
+            }
+            return self.continue_after(&callee);
+        };
+        let (task, execution) = (step.task, id);
+        let ended = |failure| ended_without_worker(step.queued_at, self.at, failure);
+        let event = match (status, step.cancelling) {
+            (Status::Succeeded, _) => Event::TaskCompleted { task, execution, ended: ended(None), result },
+            (_, Some(cause)) => execution_rules::stopped(&step, cause, Some(ended(None))),
+            (Status::Cancelled, None) => execution_rules::stopped(
+                &step,
+                CancelCause::CalleeCancelled { since: Since },
+                Some(ended(None)),
+            ),
+            _ => {
+                let ended = ended(Some((FailureClass::Other, error.to_string())));
+                Event::TaskFailed {
+                    task,
+                    execution,
+                    ended,
+                    result,
+                    cause: GiveUpCause::CalleeFailed { since: Since },
+                }
+            }
+        };
+        self.record(step.tenant, event);
+    }
+}

@@ -1,0 +1,41 @@
+//! Prints why an execution or a run has failed.
+
+use escapement_client::client::{Client, Request};
+use escapement_client::table::visible;
+use escapement_responses::List;
+use escapement_responses::causes::FailureCause;
+
+/// Groups of failures, each with its last lines of output. Empty if the node is too old to know them, or refuses.
+pub(crate) async fn causes_of(
+    execution: &str,
+    causes_max: usize,
+    lines_max: usize,
+    client: &Client,
+) -> String {
+    let request = Request::get(["api", "executions", execution, "causes"]);
+    let causes =
+        client.fetch::<List<FailureCause>>(&request).await.map(|list| list.items).unwrap_or_default();
+    let mut text = String::new();
+    for cause in causes.iter().take(causes_max) {
+        // The error of a plain execution has been printed already.
+        if cause.execution_id != execution {
+            text += &format!("  {}\n", visible(&cause.summary));
+        }
+        for line in &cause.output[cause.output.len().saturating_sub(lines_max)..] {
+            text += &format!("    | {}\n", visible(&without_styles(line)));
+        }
+    }
+    if causes.len() > causes_max {
+        text += &format!("  and {} more kinds of failure\n", causes.len() - causes_max);
+    }
+    text
+}
+
+/// Removes the sequences with which programs colour their errors.
+fn without_styles(line: &str) -> String {
+    let mut parts = line.split("\u{1b}[");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| {
+        text + part.split_once(|it: char| it.is_ascii_alphabetic()).map_or("", |it| it.1)
+    })
+}

@@ -1,0 +1,137 @@
+//! References to an execution or a run: an id or its beginning, `TASK#NUMBER`, or a task for its latest run.
+
+use std::fmt;
+use std::str::FromStr;
+
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::table::visible;
+use escapement_domain::identifier::ExecutionId;
+use escapement_responses::List;
+use escapement_responses::executions::{Execution, Status};
+use escapement_responses::received::Task;
+
+use crate::tasks::task_ref::TaskRef;
+
+/// The shortest beginning of an id, and how many matches an error lists.
+const PREFIX_CHARS_MIN: usize = 4;
+const CANDIDATES_MAX: usize = 10;
+/// The executions of a task in which its latest run is searched.
+const RECENT_EXECUTIONS: usize = 100;
+
+/// A reference as typed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ExecutionRef(TaskRef);
+
+impl fmt::Display for ExecutionRef {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(formatter)
+    }
+}
+
+impl FromStr for ExecutionRef {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        text.parse().map(Self).map_err(|_| "an execution's id, TASK#NUMBER or a task's name is needed".into())
+    }
+}
+
+impl From<ExecutionId> for ExecutionRef {
+    fn from(id: ExecutionId) -> Self {
+        Self(TaskRef(id.to_string()))
+    }
+}
+
+fn list() -> Request {
+    Request::get(["api", "executions", ""])
+}
+
+fn id_of(execution: &Execution) -> Result<ExecutionId, Failure> {
+    execution.id.parse().map_err(Failure::stopped)
+}
+
+impl ExecutionRef {
+    /// Resolves the reference. A whole id needs no request.
+    pub(crate) async fn find(&self, client: &Client) -> Result<ExecutionId, Failure> {
+        let text = self.to_string();
+        if let Ok(id) = text.parse() {
+            return Ok(id);
+        }
+        if let Some(id) = specific(&self.0, client).await? {
+            return Ok(id);
+        }
+        let task = self.0.find(client).await.map_err(|failure| {
+            match failure.to_string().contains("there is no task") {
+                true => Failure::stopped(format!("`{}` is neither an execution nor a task", visible(&text)))
+                    .advise("use an id from `escapement execution list`, TASK#NUMBER or a task's name"),
+                false => failure,
+            }
+        })?;
+        let request = list().query("task_id", Some(task)).query("limit", Some(RECENT_EXECUTIONS));
+        let mut recent = client.fetch::<List<Execution>>(&request).await?.items;
+        recent.retain(|execution| execution.status != Status::Skipped);
+        // The list is ordered by scheduled time, which several runs can share.
+        let latest = recent.iter().rev().max_by_key(|execution| execution.number);
+        id_of(latest.ok_or_else(|| Failure::stopped(format!("`{}` has not run yet", visible(&text))))?)
+    }
+}
+
+/// The execution that a number or the beginning of an id selects. `None` if the text is to be taken for a task.
+pub(crate) async fn specific(named: &TaskRef, client: &Client) -> Result<Option<ExecutionId>, Failure> {
+    let text = &named.0;
+    let numbered = text.rsplit_once('#').and_then(|(task, number)| Some((task, number.parse::<u64>().ok()?)));
+    let is_prefix =
+        text.len() >= PREFIX_CHARS_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    if numbered.is_none() && !is_prefix || text.parse::<ExecutionId>().is_ok() {
+        return Ok(None);
+    }
+    let by_name =
+        Request::get(["api", "scheduled-tasks", ""]).query("name", Some(text)).query("limit", Some(1));
+    if !client.fetch::<List<Task>>(&by_name).await?.items.is_empty() {
+        return Ok(None);
+    }
+    if let Some((name, number)) = numbered {
+        let task = TaskRef(name.to_owned()).find(client).await?;
+        let found: List<Execution> =
+            client.fetch(&list().query("task_id", Some(task)).query("number", Some(number))).await?;
+        let missing = || {
+            Failure::stopped(format!("`{}` has no run {number}, or no longer keeps it", visible(name)))
+                .advise(format!("`escapement execution list --task {}` lists its runs", visible(name)))
+        };
+        return id_of(found.items.first().ok_or_else(missing)?).map(Some);
+    }
+    let request = list().query("id_prefix", Some(text)).query("limit", Some(CANDIDATES_MAX));
+    let found = match client.fetch::<List<Execution>>(&request).await {
+        // An older node does not know the filter.
+        Err(Failure::Refused(problem)) if problem.status == 400 || problem.status == 422 => return Ok(None),
+        found => found?.items,
+    };
+    match found.as_slice() {
+        [] => Ok(None),
+        [only] => id_of(only).map(Some),
+        several => {
+            let lines = several.iter().map(|it| format!("\n  {}  {}", it.id, visible(&it.run_label())));
+            Err(Failure::stopped(format!(
+                "`{text}` matches several executions:{}",
+                lines.collect::<String>()
+            ))
+            .advise("use more of the id, or TASK#NUMBER"))
+        }
+    }
+}
+
+/// As [`specific`], for a command that has always taken a task or a whole id. A part of a task's id keeps its meaning
+/// unless it selects one execution.
+pub(crate) async fn execution_instead_of_task(
+    named: &TaskRef,
+    client: &Client,
+) -> Result<Option<ExecutionId>, Failure> {
+    if let Ok(id) = named.0.parse::<ExecutionId>() {
+        return Ok(client.execute(&Request::get(["api", "executions", &named.0])).await.ok().map(|_| id));
+    }
+    match specific(named, client).await {
+        Err(_) if named.find(client).await.is_ok() => Ok(None),
+        found => found,
+    }
+}

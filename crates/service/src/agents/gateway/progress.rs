@@ -1,0 +1,36 @@
+//! Records the progress that attempts report in the output that this node receives.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::machine::Machine;
+use escapement_actors::output::CapturedOutput;
+use escapement_domain::agent::AgentRequest;
+use escapement_domain::codec::Since;
+use escapement_domain::execution::progress::OUTPUT_PROGRESS_FORMAT;
+use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_domain::replica::Replica;
+
+use super::Gateway;
+use super::batches::BatchPart;
+
+/// Each report is a record in the log, so only an attempt's latest in this time is recorded.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs for as long as the node does.
+pub(super) async fn record(gateway: Arc<Gateway>, machine: Arc<Machine>, output: Arc<CapturedOutput>) {
+    loop {
+        let reports = output.take_progress().await;
+        if machine.read(Replica::format) >= OUTPUT_PROGRESS_FORMAT {
+            for reports in reports.chunks(RESULTS_PER_COMMAND_MAX) {
+                let requests = vec![AgentRequest::Progress(reports.to_vec(), Since)];
+                if let Err(error) =
+                    gateway.batcher.submit(BatchPart { requests, ..BatchPart::default() }).await
+                {
+                    tracing::warn!(%error, "cannot record the progress of attempts");
+                }
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

@@ -1,0 +1,242 @@
+//! Why an execution or a run has failed: its failed steps, items and hosts, grouped by how they failed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_boxed::boxed;
+use escapement_domain::execution::progress;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::template::first_line;
+use escapement_domain::workflow::item_label;
+use futures::{FutureExt as _, StreamExt as _};
+
+use super::ExecutionService;
+use super::service::LogQuery;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::read_models::{ExecutionRow, LineStream};
+
+/// The failures whose output is compared, how many are read at once, and how long nodes may take for all.
+const OUTPUTS_MAX: usize = 100;
+const PARALLEL_READS: usize = 8;
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The last lines of a failure, and the bytes of each.
+const LINES: usize = 8;
+const LINE_BYTES_MAX: usize = 500;
+/// The calls that are followed.
+const CALLS_MAX: usize = 100;
+/// A number this short, such as an HTTP status, tells causes apart.
+const SHORT_NUMBER_BYTES_MAX: usize = 3;
+const CAUSES_MAX: usize = 50;
+/// The hosts or items that a heading names.
+const NAMES_SHOWN: usize = 5;
+
+/// Executions of one step that failed in the same way.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FailureCause {
+    /// The step, after those that called it, as in `build/compile`. Empty if the task has no steps of its own.
+    pub step: String,
+    /// The executions, from the first that failed.
+    pub rows: Vec<Arc<ExecutionRow>>,
+    /// Their hosts or matrix items, and those of the steps that called them, in alphabetical order.
+    pub places: Vec<String>,
+    /// Their error.
+    pub error: String,
+    /// The last lines of the first. Empty if there are none, or if they were not read.
+    pub output: Vec<String>,
+}
+
+/// One failed execution, and where it is in its run.
+struct Failure {
+    step: String,
+    place: String,
+    row: Arc<ExecutionRow>,
+}
+
+impl Failure {
+    /// `outer` is the place of the step that called it.
+    fn within(step: &str, outer: &str, row: &Arc<ExecutionRow>) -> Self {
+        let place = format!("{outer} {}", place_of(row).unwrap_or_default()).trim().to_owned();
+        Self { step: step.to_owned(), place, row: row.clone() }
+    }
+}
+
+/// The host or the matrix item of an execution.
+fn place_of(row: &ExecutionRow) -> Option<String> {
+    match (row.bound_host(), row.matrix_text()) {
+        (None, Some(item)) => Some(item_label(item)),
+        _ => row.host().map(str::to_owned),
+    }
+}
+
+/// What went wrong with an execution, or why it did not run.
+#[must_use]
+pub fn error_of(row: &ExecutionRow) -> String {
+    let reason = row.reason.as_ref().map(|reason| reason.explanation());
+    row.error
+        .as_deref()
+        .filter(|error| !error.is_empty())
+        .or(reason.as_deref())
+        .unwrap_or_default()
+        .to_owned()
+}
+
+/// Lines that differ only in a host's name or in long numbers, such as times and process ids, mean the same.
+#[must_use]
+pub fn pattern_of(text: &str, row: &ExecutionRow) -> String {
+    let text = row.host().map_or_else(|| text.to_owned(), |host| text.replace(host, ""));
+    let is_numeric = |character: char| character.is_ascii_digit() || ":.-".contains(character);
+    let piece = |piece: &'_ str| {
+        let number = piece.len() - piece.trim_start_matches(is_numeric).len();
+        piece[if number > SHORT_NUMBER_BYTES_MAX { number } else { 0 }..].to_owned()
+    };
+    text.split_inclusive(|character| !is_numeric(character)).map(piece).collect()
+}
+
+impl FailureCause {
+    /// One line, such as ``step `patch` on web-2, web-5: exit code 1``.
+    #[must_use]
+    pub fn heading(&self) -> String {
+        let mut places = self.places[..self.places.len().min(NAMES_SHOWN)].join(", ");
+        if self.places.len() > NAMES_SHOWN {
+            places += &format!(" and {} more", self.places.len() - NAMES_SHOWN);
+        }
+        let error = first_line(&self.error, LINE_BYTES_MAX);
+        match (&*self.step, &*places) {
+            ("", "") => error,
+            ("", _) => format!("{places}: {error}"),
+            (step, "") => format!("step `{step}`: {error}"),
+            (step, _) => format!("step `{step}`, {places}: {error}"),
+        }
+    }
+
+    fn is_like(&self, other: &Self) -> bool {
+        let last = |cause: &Self| cause.output.last().map(|line| pattern_of(line, &cause.rows[0]));
+        self.step == other.step && self.error == other.error && last(self) == last(other)
+    }
+}
+
+impl<'a> ExecutionService<'a> {
+    /// The causes of an execution's failure, from the first. A run that is still open has those so far.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn failure_causes(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<Vec<FailureCause>, ServiceError> {
+        let causes = self.read_causes(caller, self.execution(caller, id).await?).await?;
+        for cause in causes.iter().filter(|cause| !cause.output.is_empty()) {
+            self.audit_service().note_execution_read(caller, &cause.rows[0], false);
+        }
+        Ok(causes)
+    }
+
+    /// As [`Self::failure_causes`], without a record of the read.
+    #[boxed('a)]
+    pub(crate) async fn read_causes(
+        self,
+        caller: &Caller,
+        row: Arc<ExecutionRow>,
+    ) -> Result<Vec<FailureCause>, ServiceError> {
+        let failures = self.failures_in(caller, row).await?;
+        let rows: Vec<_> = failures.iter().take(OUTPUTS_MAX).map(|failure| failure.row.clone()).collect();
+        let mut outputs = self.last_lines_of(caller, &rows).await.into_iter();
+        let mut causes: Vec<FailureCause> = Vec::new();
+        for Failure { step, place, row } in failures {
+            let cause = FailureCause {
+                step,
+                error: error_of(&row),
+                output: outputs.next().unwrap_or_default(),
+                rows: vec![row],
+                places: Some(place).into_iter().filter(|place| !place.is_empty()).collect(),
+            };
+            match causes.iter().position(|known| known.is_like(&cause)) {
+                Some(known) => {
+                    causes[known].rows.extend(cause.rows);
+                    causes[known].places.extend(cause.places);
+                }
+                None if causes.len() < CAUSES_MAX => causes.push(cause),
+                None => {}
+            }
+        }
+        causes.iter_mut().for_each(|cause| cause.places.sort_unstable());
+        Ok(causes)
+    }
+
+    /// The executions that failed on their own, each with its step. A call is followed if the caller may read its task.
+    async fn failures_in(
+        self,
+        caller: &Caller,
+        row: Arc<ExecutionRow>,
+    ) -> Result<Vec<Failure>, ServiceError> {
+        let first = Failure::within(row.step_name().unwrap_or_default(), "", &row);
+        let (mut pending, mut failures, mut calls) = (VecDeque::from([first]), Vec::new(), 0);
+        while let Some(Failure { step: path, place, row }) = pending.pop_front() {
+            let callee = row.callee().filter(|_| calls < CALLS_MAX && row.status.is_failure());
+            if let Some(Ok(callee)) = callee.map(|callee| self.find_readable_execution(caller, callee)) {
+                calls += 1;
+                pending.push_back(Failure::within(&path, &place, &callee));
+                continue;
+            }
+            let mut steps = match row.workflow {
+                Some(_) => self.workflow_service().read_step_rows(row.tenant, row.id).await?,
+                None => Vec::new(),
+            };
+            // A task that runs on each host has one step, which its author never named.
+            let is_named =
+                steps.iter().any(|step| step.step_name() != Some("hosts") || step.bound_host().is_none());
+            steps.retain(|step| step.status.is_failure());
+            if steps.is_empty() && row.status.is_failure() {
+                failures.push(Failure { step: path, place, row });
+                continue;
+            }
+            for step in steps {
+                let names = [&*path, step.step_name().filter(|_| is_named).unwrap_or_default()];
+                pending.push_back(Failure::within(names.join("/").trim_matches('/'), &place, &step));
+            }
+        }
+        failures.sort_by_key(|failure| failure.row.finished_at);
+        Ok(failures)
+    }
+
+    /// The last lines that each of these readable executions wrote in its last attempt.
+    #[boxed('a)]
+    pub async fn last_lines_of(self, caller: &Caller, rows: &[Arc<ExecutionRow>]) -> Vec<Vec<String>> {
+        let read = |(position, row)| self.last_lines(caller, row).map(move |lines| (position, lines));
+        let reads: Vec<_> = rows.iter().map(|row| &**row).enumerate().map(read).collect();
+        // The node that has the output may be the one that is down.
+        let reads = futures::stream::iter(reads)
+            .buffer_unordered(PARALLEL_READS)
+            .take_until(tokio::time::sleep(OUTPUT_TIMEOUT));
+        let mut outputs = vec![Vec::new(); rows.len()];
+        for (position, lines) in reads.collect::<Vec<_>>().await {
+            outputs[position] = lines;
+        }
+        outputs
+    }
+
+    #[boxed('a)]
+    async fn last_lines(self, caller: &Caller, row: &ExecutionRow) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut query = LogQuery { attempt: Some(row.attempt), after: None, limit: 1_000 };
+        while let Ok(page) = self.read_logs(caller, row, query).await {
+            let written = page.items.into_iter().filter(|line| line.stream != LineStream::System);
+            lines.extend(
+                written
+                    .map(|line| line.text)
+                    .filter(|it| !it.trim().is_empty() && progress::parse(it).is_none()),
+            );
+            lines.drain(..lines.len().saturating_sub(LINES));
+            let Some(next) = page.next else { break };
+            query.after = Some(next);
+            tokio::task::yield_now().await;
+        }
+        let shortened = |line: String| line[..line.floor_char_boundary(LINE_BYTES_MAX)].trim_end().to_owned();
+        lines.into_iter().map(shortened).collect()
+    }
+}

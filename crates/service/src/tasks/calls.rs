@@ -1,0 +1,99 @@
+//! Checks a definition against the tasks that its steps call, and against the hooks that start it.
+
+use std::collections::BTreeSet;
+
+use escapement_documents::tasks::TaskNames;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::Trigger;
+use escapement_domain::workflow::{Approval, Call, Step};
+use escapement_formats::json::{ValidationError, escaped};
+
+use super::TaskService;
+use crate::caller::Caller;
+use crate::hooks::input::{blind_approval, may_publish};
+
+/// The calls of a definition, each with its JSON Pointer.
+pub(super) fn placed_calls(definition: &Definition) -> impl Iterator<Item = (String, &Call)> {
+    let steps = definition.action.steps().iter();
+    steps.filter_map(|step| Some((format!("/action/steps/{}/call", step.name), step.call()?)))
+}
+
+impl TaskService<'_> {
+    /// A call lets everyone who may start this task start the other one, so its author must be allowed to.
+    pub(super) fn refused_calls(
+        self,
+        caller: &Caller,
+        definition: &Definition,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Vec<ValidationError> {
+        let refused = |(place, call): (String, &Call)| {
+            let detail = match self.find_task(caller.tenant(), call.task).filter(|task| caller.reaches(task))
+            {
+                Some(task) => {
+                    format!("you may not start the called task: {}", caller.may_start_task(&task).err()?)
+                }
+                // The same request creates it.
+                None if names.values().any(|tasks| tasks.contains(&call.task)) => return None,
+                None => format!("there is no task {}", call.task),
+            };
+            Some(ValidationError { pointer: format!("{pointer}{place}/task"), detail })
+        };
+        placed_calls(definition).filter_map(refused).collect()
+    }
+
+    /// Warns of values that do not match the parameters of a called task. That task may be about to change too.
+    pub(crate) fn call_warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (place, call) in placed_calls(definition) {
+            let task = self.find_task(caller.tenant(), call.task);
+            let Some(Ok(called)) = task.map(|task| task.definition.open_definition()) else { continue };
+            for name in call.parameters.keys().filter(|name| !called.parameters.contains_key(*name)) {
+                let (task, step) = (&called.name, escaped(name));
+                warnings.push(format!(
+                    "{place}/parameters/{step}: `{task}` has no such parameter yet, so the call fails"
+                ));
+            }
+            for (name, parameter) in
+                called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
+            {
+                if parameter.default.is_none() && parameter.from.as_deref() != Some("/scheduled_at") {
+                    warnings
+                        .push(format!("{place}: `{}` needs a value for its parameter `{name}`", called.name));
+                }
+            }
+        }
+        warnings
+    }
+
+    /// Whether a step is an approval that passes `test`, or leads to one through calls.
+    #[must_use]
+    pub fn leads_to_approval(self, caller: &Caller, step: &Step, test: fn(&Approval) -> bool) -> bool {
+        let (mut pending, mut seen) = (Vec::from_iter(step.call().map(|call| call.task)), BTreeSet::new());
+        while let Some(id) = pending.pop() {
+            let task = seen.insert(id).then(|| self.find_task(caller.tenant(), id)).flatten();
+            let Some(Ok(called)) = task.map(|task| task.definition.open_definition()) else { continue };
+            if called.action.steps().iter().filter_map(Step::approval).any(test) {
+                return true;
+            }
+            pending.extend(placed_calls(&called).map(|(_, call)| call.task));
+        }
+        step.approval().is_some_and(test)
+    }
+
+    /// Warns that `not_requester` cannot work, because a hook that starts the task does not name its sender.
+    pub(crate) fn requester_warning(self, caller: &Caller, definition: &Definition) -> Option<String> {
+        let Trigger::Event { name: event, .. } = &definition.trigger else { return None };
+        let step = definition
+            .action
+            .steps()
+            .iter()
+            .find(|step| self.leads_to_approval(caller, step, |it| it.not_requester))?;
+        let hook = self.deps.machine.read(|replica| {
+            let mut hooks = replica.hooks().of(replica.tenant_number(caller.tenant())?);
+            let blind = hooks.find(|(_, it)| it.hook.sender.is_none() && may_publish(&it.hook.event, event));
+            blind.map(|(name, _)| name.clone())
+        })?;
+        Some(blind_approval(&step.name, &hook))
+    }
+}
