@@ -183,6 +183,8 @@ fn apply_shows_what_changes_and_warns_of_what_cannot_work() {
     let report = apply(&api, &tasks("new", "made-up-2"), &["--dry-run"], 0);
     assert_has(&report, &["undo:", "url: https://a.example/old", "url: https://a.example/new"]);
     assert!(!report.contains("made-up") && !report.contains(" gate:"), "{report}");
+    let caller = "{name: outer, trigger: {type: event, name: push}, steps: {inner: {call: {task: release}}}}";
+    assert_has(&apply(&api, caller, &[], 0), &["steps/inner", "has no `sender`"]);
 }
 
 #[test]
@@ -284,4 +286,21 @@ fn a_program_reports_progress_and_a_retry_does_not_count_the_pause_before_it() {
     let durations =
         [&failed, &execution(&api, &id)].map(|it| it["duration_ms"].as_u64().expect("a duration"));
     assert!(durations[1] < durations[0] + 2_000, "{durations:?}");
+}
+
+#[test]
+fn a_retry_from_a_call_asks_before_it_discards_the_approval_inside() {
+    let development = Development::start();
+    let api = development.api();
+    let tasks = "tasks:\n- {name: gate, trigger: {type: manual}, steps: {ok: {approval: {}}}}\n\
+                 - {name: outer, trigger: {type: manual}, steps: {inner: {call: {task: gate}}}}";
+    apply(&api, tasks, &[], 0);
+    cli(&api, &["task", "run", "outer"], 0);
+    until("the approval waits", || !items(&api.get("/api/approvals")).is_empty());
+    cli(&api, &["approve", "gate"], 0);
+    let id = text(&shown(&api, "outer"), "id");
+    await_status(&api, &id, "succeeded");
+    let cookie = format!("escapement={}", api.token.as_deref().expect("a token"));
+    let page = api.anonymous().send("GET", &format!("/executions/{id}"), &[("Cookie", &cookie)], None).body;
+    assert_has(&page, &["inner (the whole call)", "Discards the approval of inner"]);
 }

@@ -22,6 +22,8 @@ use crate::ports::{Storage, Tree};
 const SCANNED_MAX: usize = 20_000;
 /// Entries per storage scan.
 const SCAN_BATCH: usize = 256;
+/// From this many steps in a batch, one scan for their rows is cheaper than a lookup for each.
+const SCANNED_STEPS_MIN: usize = 8;
 /// Bytes of a UUID after the byte whose upper half is its version.
 const ID_BYTES_AFTER_VERSION: usize = 9;
 
@@ -95,8 +97,8 @@ struct Candidates {
     tree: Tree,
     low: Vec<u8>,
     high: Vec<u8>,
-    /// Entries read but not yet consumed.
-    pairs: VecDeque<(ExecutionId, Vec<u8>)>,
+    /// Entries read but not yet consumed, each with its row if that was read too.
+    pairs: VecDeque<(ExecutionId, Option<Vec<u8>>)>,
     is_read: bool,
 }
 
@@ -108,7 +110,7 @@ impl Candidates {
     }
 
     /// Buffers the next entry, if there is one.
-    fn fill(&mut self, storage: &dyn Storage) -> Result<(), Failure> {
+    fn fill(&mut self, storage: &dyn Storage, tenant: TenantId) -> Result<(), Failure> {
         let skips_steps = self.tree == Tree::Executions;
         while !self.is_read && self.pairs.is_empty() {
             let pairs = storage.scan(self.tree, &self.low, &self.high, SCAN_BATCH, true)?;
@@ -122,9 +124,30 @@ impl Candidates {
                     self.is_read |= self.high <= self.low;
                 }
             }
-            let named = |(key, value): (Vec<u8>, _)| Some((keys::last_execution(&key)?, value));
+            let named = |(key, value): (Vec<u8>, _)| {
+                Some((keys::last_execution(&key)?, skips_steps.then_some(value)))
+            };
             let pairs = pairs.into_iter().filter_map(named);
             self.pairs.extend(pairs.filter(|(id, _)| !(skips_steps && id.is_step())));
+            self.read_steps(storage, tenant)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the rows of the buffered steps in one scan, because each lookup decodes a whole leaf of the storage.
+    fn read_steps(&mut self, storage: &dyn Storage, tenant: TenantId) -> Result<(), Failure> {
+        let steps: Vec<_> = self.pairs.iter().map(|(id, _)| *id).filter(|id| id.is_step()).collect();
+        let (true, [newest, .., oldest]) = (steps.len() >= SCANNED_STEPS_MIN, &steps[..]) else {
+            return Ok(());
+        };
+        let low = keys::execution(tenant, *oldest);
+        let high = keys::execution(tenant, ExecutionId(newest.0 + 1));
+        // Other runs with the same scheduled time lie in between. Rows beyond the limit are looked up.
+        for (key, row) in storage.scan(Tree::Executions, &low, &high, 4 * SCAN_BATCH, true)? {
+            let Some(id) = keys::last_execution(&key) else { continue };
+            if let Ok(position) = self.pairs.binary_search_by(|(other, _)| id.cmp(other)) {
+                self.pairs[position].1 = Some(row);
+            }
         }
         Ok(())
     }
@@ -178,16 +201,17 @@ fn scan_storage(
     loop {
         // Hold the lock, so that nothing is evicted between reading the storage and reading memory.
         let memory = models.read();
-        // A changing execution moves between indexes, and a scan of both could miss it.
-        let changed =
-            memory.executions.newest(tenant, range.clone(), |row| query.matches(row), query.limit + 1);
-        found.extend(changed.into_iter().map(|row| (row.id, row)));
+        // A changing execution moves between indexes, and a scan of both could miss it. A run has one index.
+        if query.run.is_none() || query.status.is_some() {
+            let changed =
+                memory.executions.newest(tenant, range.clone(), |row| query.matches(row), query.limit + 1);
+            found.extend(changed.into_iter().map(|row| (row.id, row)));
+        }
         for _ in 0..SCAN_BATCH {
-            lists.iter_mut().try_for_each(|list| list.fill(storage))?;
+            lists.iter_mut().try_for_each(|list| list.fill(storage, tenant))?;
             let newest = lists.iter_mut().max_by_key(|list| list.pairs.front().map(|(id, _)| *id));
-            let taken = newest.and_then(|list| Some((list.pairs.pop_front()?, list.tree)));
-            let Some(((id, value), tree)) = taken else { return Ok(None) };
-            let row = newest_row(&memory, storage, tenant, id, (tree == Tree::Executions).then_some(value))?;
+            let Some((id, stored)) = newest.and_then(|list| list.pairs.pop_front()) else { return Ok(None) };
+            let row = newest_row(&memory, storage, tenant, id, stored)?;
             if let Some(row) = row.filter(|row| query.matches(row)) {
                 found.insert(id, row);
                 matching += 1;

@@ -5,6 +5,8 @@ use escapement_client::table::visible;
 use escapement_responses::List;
 use escapement_responses::causes::FailureCause;
 
+use super::log_renderer::LogRenderer;
+
 /// Groups of failures, each with its last lines of output. Empty if the node is too old to know them, or refuses.
 pub(crate) async fn causes_of(
     execution: &str,
@@ -22,20 +24,13 @@ pub(crate) async fn causes_of(
             text += &format!("  {}\n", visible(&cause.summary));
         }
         for line in &cause.output[cause.output.len().saturating_sub(lines_max)..] {
-            text += &format!("    | {}\n", visible(&without_styles(line)));
+            let mut renderer = LogRenderer::new(false);
+            text += &renderer.push(&Default::default(), "    | ", line);
+            text += &renderer.finish();
         }
     }
     if causes.len() > causes_max {
         text += &format!("  and {} more kinds of failure\n", causes.len() - causes_max);
     }
     text
-}
-
-/// Removes the sequences with which programs colour their errors.
-fn without_styles(line: &str) -> String {
-    let mut parts = line.split("\u{1b}[");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| {
-        text + part.split_once(|it: char| it.is_ascii_alphabetic()).map_or("", |it| it.1)
-    })
 }
