@@ -316,6 +316,7 @@ pub(crate) fn call(behaviour: Behaviour) -> Action {
         headers: BTreeMap::new(),
         body: behaviour.text(),
         completion: Completion::Response,
+        junit: false,
     })
 }
 

@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 57] = [
+    pub const ALL: [(&str, Self); 58] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -61,6 +61,7 @@ impl Plant {
         ("unshared-pool", Self::Program(Bug::UnsharedPool)),
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
+        ("unrecorded-test-results", Self::Program(Bug::UnrecordedTestResults)),
         ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
         ("replaced-bound-attempt", Self::Program(Bug::ReplacedBoundAttempt)),
         ("overlapping-batches", Self::Program(Bug::OverlappingBatches)),

@@ -44,6 +44,7 @@ fn action(takes_ms: u64, fails_per_mille: u64) -> Action {
         headers: BTreeMap::new(),
         body: Behaviour { takes_ms, fails_per_mille }.text(),
         completion: Completion::Response,
+        junit: false,
     })
 }
 

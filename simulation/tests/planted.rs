@@ -277,6 +277,12 @@ fn steps_that_ignore_the_quota_are_found() {
 
 #[test]
 #[ignore = "long"]
+fn test_results_that_are_not_recorded_are_found() {
+    check_found(Plant::Program(Bug::UnrecordedTestResults), Profile::Workflows, 1, &["tests-recorded"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_retry_that_repeats_a_successful_item_is_found() {
     check_found(Plant::Program(Bug::RepeatedItem), Profile::Workflows, 1, &["step-once"]);
 }

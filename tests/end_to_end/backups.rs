@@ -23,12 +23,12 @@ fn instant(value: &Value, name: &str) -> i64 {
     Timestamp::parse(&text(value, name)).expect("an instant").0
 }
 
-fn backup(api: &Api, path: &str) -> CliOutput {
+pub(crate) fn backup(api: &Api, path: &str) -> CliOutput {
     run_cli(api, &["--output", "json", "backup", "create", path], None)
 }
 
 /// Restores node 1 of the cluster's configuration from a backup, and starts it.
-fn restore(cluster: &mut Cluster, path: &str, options: &[&str]) -> Value {
+pub(crate) fn restore(cluster: &mut Cluster, path: &str, options: &[&str]) -> Value {
     let configuration = cluster.configuration().display().to_string();
     let mut arguments =
         vec!["--output", "json", "backup", "restore", path, "--config", &configuration, "--node", "1"];

@@ -24,6 +24,7 @@ pub use self::results::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 use crate::alert::AlertRequest;
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::NodeSettings;
+use crate::execution::artifact::Artifact;
 use crate::execution::waits::Wait;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::legal_hold::LegalHoldRequest;
@@ -451,6 +452,10 @@ pub enum Request {
     },
     /// Many of [`Request::CompleteAttempt`]. The response lists the attempts that have ended; the others are ignored.
     CompleteAttempts(Vec<(ExecutionId, u64, AttemptOutcome)>, Since<23>),
+    /// As [`Request::CompleteAttempt`], with the files that the worker has delivered.
+    CompleteWithArtifacts(Box<(ExecutionId, u64, AttemptOutcome, Vec<Artifact>)>, Since<23>),
+    /// Appends to the history of a task's test results.
+    RecordTests(Box<crate::test_history::TestRecordPart>, Since<23>),
 }
 
 /// An override of one future occurrence.

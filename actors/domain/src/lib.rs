@@ -64,6 +64,7 @@ pub mod spelling;
 pub mod task;
 pub mod template;
 pub mod tenant;
+pub mod test_history;
 pub mod timer;
 pub mod timestamp;
 pub mod wheel;

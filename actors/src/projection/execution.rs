@@ -14,7 +14,7 @@ use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -121,6 +121,17 @@ pub struct AttemptRow {
     /// The files that it kept. Empty for old attempts of a row whose lists are too large together.
     #[serde(with = "Since::<19>")]
     pub artifacts: Vec<Artifact>,
+    /// Whether the execution ended after it, and was then retried manually.
+    #[serde(with = "Since::<23>")]
+    pub precedes_manual_retry: bool,
+}
+
+impl AttemptRow {
+    /// The node that stores its artifacts, if any does.
+    #[must_use]
+    pub fn artifact_node(&self) -> Option<NodeId> {
+        self.artifacts.first().and_then(|first| first.stored_on).or(self.worker.storing_node())
+    }
 }
 
 fn text_in(sealed: &Sealed) -> Option<&str> {
@@ -296,6 +307,7 @@ impl ExecutionRow {
                 let mut row = Self::new(header, *execution, *task, *task_version, *occurrence, *scheduled_at);
                 row.fired_at = Some(at);
                 row.number = NonZeroU64::new(*number);
+                row.retry_items = binding.as_ref().and_then(|binding| binding.retry_items.clone());
                 row.clock_ahead_ms = if lent.is_some() { 0 } else { header.ahead_ms };
                 row.reason = (*held && !execution.is_step()).then_some(Reason::Held);
                 row.bind(binding.as_ref(), header);
@@ -390,7 +402,7 @@ impl ExecutionRow {
         if !self.id.is_step() {
             let attempts = self.attempt;
             let workflow = self.workflow.get_or_insert_with(|| Box::new(WorkflowRow::new(attempts, None)));
-            workflow.evolve(event, attempts);
+            workflow.evolve(event, attempts, self.number.is_some());
         }
     }
 
@@ -463,6 +475,7 @@ impl ExecutionRow {
             error: None,
             usage: None,
             artifacts: Vec::new(),
+            precedes_manual_retry: false,
         };
         // Most executions have one attempt, and a burst keeps many rows in memory.
         self.attempts.reserve_exact(1);
@@ -528,6 +541,7 @@ impl ExecutionRow {
             self.finished_at.take().filter(|_| self.started_at.is_some() && self.number.is_some())
         {
             self.ended_for_ms += at.since(ended).0;
+            self.attempts.last_mut().into_iter().for_each(|last| last.precedes_manual_retry = true);
         }
         self.result = None;
         self.error = None;

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::record::Hash;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
 use serde::{Deserialize, Serialize};
@@ -27,6 +29,9 @@ pub struct WorkflowRow {
     pub(super) is_resuming: bool,
     /// The steps that have a matrix or were kept, by position.
     steps: BTreeMap<u16, StepRounds>,
+    /// The digest of each step's last matrix.
+    #[serde(with = "Since::<23>")]
+    pub matrices: BTreeMap<u16, Hash>,
 }
 
 /// The rounds of one step.
@@ -78,7 +83,14 @@ impl WorkflowRow {
     /// A run that decides all its steps in this round.
     pub(super) fn new(round: u32, requested_by: Option<Arc<str>>) -> Self {
         let requesters = requested_by.into_iter().collect();
-        Self { round, requesters, definition: None, is_resuming: false, steps: BTreeMap::new() }
+        Self {
+            round,
+            requesters,
+            definition: None,
+            is_resuming: false,
+            steps: BTreeMap::new(),
+            matrices: BTreeMap::new(),
+        }
     }
 
     /// The rounds of the step at a position.
@@ -96,17 +108,32 @@ impl WorkflowRow {
         round == last || (first..last).contains(&round) && item.is_some() && row.status == Status::Succeeded
     }
 
-    /// Applies an event to a run that has had `attempts` rounds.
-    pub(super) fn evolve(&mut self, event: &WorkflowEvent, attempts: u32) {
+    /// Applies an event to a run that has had `attempts` rounds. One without a number may have to stay readable by an
+    /// older release.
+    pub(super) fn evolve(&mut self, event: &WorkflowEvent, attempts: u32, has_number: bool) {
         match event {
             WorkflowEvent::MatrixExpanded { step, matrix, .. } => {
-                self.steps.insert(*step, StepRounds { items: Some(matrix.items()), ..self.step(*step) });
+                let mut rounds = StepRounds { items: Some(matrix.items()), ..self.step(*step) };
+                let digest = has_number.then(|| matrix.digest());
+                if digest.is_some_and(|digest| {
+                    self.matrices.insert(*step, digest).is_some_and(|old| old != digest)
+                }) {
+                    rounds.first = rounds.last;
+                }
+                self.steps.insert(*step, rounds);
             }
             WorkflowEvent::WorkflowResumed { definition, kept, requesters, .. } => {
                 let round = attempts.saturating_add(1);
                 let steps = kept.iter().map(|kept| (kept.step, self.rounds_of_kept(kept, round))).collect();
                 let (requesters, definition) = (requesters.clone(), Some(definition.clone()));
-                *self = Self { round, requesters, definition, is_resuming: true, steps };
+                *self = Self {
+                    round,
+                    requesters,
+                    definition,
+                    is_resuming: true,
+                    steps,
+                    matrices: std::mem::take(&mut self.matrices),
+                };
             }
             WorkflowEvent::ApprovalRequested { .. } | WorkflowEvent::ApprovalDecided { .. } => {}
         }

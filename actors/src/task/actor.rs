@@ -120,7 +120,12 @@ impl Handler<ExecuteCommand> for TaskActor {
 /// metered task would only compete for the entry's budget.
 pub(super) fn is_independent(proposer: &Proposer, Submission { client, intent }: &Submission) -> bool {
     match intent {
-        Intent::OfTask(_, Request::CompleteAttempt { .. } | Request::ReportProgress { .. }) => true,
+        Intent::OfTask(
+            _,
+            Request::CompleteAttempt { .. }
+            | Request::CompleteWithArtifacts(..)
+            | Request::ReportProgress { .. },
+        ) => true,
         Intent::OfTask(
             task,
             Request::RunTask { .. }

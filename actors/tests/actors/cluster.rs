@@ -363,6 +363,7 @@ pub(crate) fn scripted(trigger: Trigger) -> Definition {
         headers: BTreeMap::new(),
         body: None,
         completion: Completion::Response,
+        junit: false,
     });
     Definition { action, ..noop(trigger) }
 }

@@ -28,7 +28,7 @@ use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
 use crate::handlers::schedules::{self, calendars, occurrences};
 use crate::handlers::tasks::{self, apply, batch, bulk, by_name};
-use crate::handlers::workers::leasing;
+use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{agent_protocol, alerts, hooks, notifications, secrets, test_results, timers};
 
@@ -89,6 +89,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(tasks::events, token(Read, Task)),
     operation!(test_results::flaky, token(Read, Task)),
     operation!(test_results::history, token(Read, Task)),
+    operation!(test_results::trend, token(Read, Task)),
     operation!(schedules::forecast, token_with_either(Read, AuditAllTenants)),
     operation!(occurrences::list, token(Read, Task)),
     operation!(occurrences::change, token(OperateTasks, Task)),
@@ -216,6 +217,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(executions::logs, token(Read, Execution)),
     operation!(executions::causes, token(Read, Execution)),
     operation!(test_results::list, token(Read, Execution)),
+    operation!(test_results::export, token(Read, Execution)),
     operation!(artifacts::list, token(Read, Execution)),
     operation!(artifacts::download, token(Read, Execution)),
     operation!(executions::cancel, token(OperateTasks, Execution)),
@@ -224,6 +226,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(leasing::output, token(Work, QueueWork)),
     operation!(leasing::progress, REPORT),
     operation!(leasing::complete, REPORT),
+    operation!(files::complete, REPORT, files::FORM_BYTES_MAX),
     operation!(approvals::list, token(Read, Tasks)),
     operation!(approvals::get, token(Read, Execution)),
     // The step names the role that decides it, so the service checks that.

@@ -44,6 +44,7 @@ fn definition() -> Definition {
         headers: BTreeMap::new(),
         body: Some("{\"suite\":7}".into()),
         completion: Completion::Response,
+        junit: false,
     });
     Definition {
         kind: Kind::TestExecution,

@@ -1,4 +1,8 @@
-//! `tests`: the test cases of an execution, the history of a case, and the flakiest cases of a task.
+//! `tests`: the test cases of an execution, and their history over the runs of a task.
+
+mod trend;
+
+use std::path::PathBuf;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
@@ -13,7 +17,7 @@ use escapement_domain::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
-use escapement_service::test_results::{CaseCounts, CaseStatus};
+use escapement_service::test_results::{CaseCounts, CaseGroup, CaseStatus};
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;
@@ -27,9 +31,11 @@ const EXAMPLES: &str = "Examples:
   escapement tests list nightly                     the cases of the latest execution
   escapement tests list ID --status failed
   escapement tests flaky nightly --executions 100
-  escapement tests history nightly 'tests.test_shop::test_pay'
+  escapement tests history nightly test_pay
+  escapement tests trend nightly --executions 90
+  escapement tests export nightly --to report.xml
 
-A program's action names its JUnit XML report in `junit`. Results are merged across attempts, and a case that failed and then passed is flaky. `--output json` has the full messages.";
+An action names its JUnit XML report in `junit`. Results are merged across attempts, and a case that failed and then passed is flaky. `--output json` has the full messages.";
 
 /// Commands on test results.
 #[derive(Debug, Subcommand)]
@@ -61,8 +67,29 @@ pub(crate) enum TestsCommand {
     History {
         #[command(flatten)]
         latest: LatestExecutions,
-        /// The case's name, as `tests list` shows it
+        /// The case's name, a part of it, or the id that its runner prints
         case: String,
+    },
+    /// Show a task's pass rate over time, and the cases that are newly failing, flaky or fixed
+    #[command(after_long_help = EXAMPLES)]
+    Trend {
+        #[command(flatten)]
+        latest: LatestExecutions,
+        /// Only the cases of this group
+        #[arg(long, value_parser = PossibleValuesParser::new(CaseGroup::ALL.map(CaseGroup::name)))]
+        group: Option<String>,
+        #[command(flatten)]
+        page: ListOptions,
+    },
+    /// Write the merged results of an execution or a workflow run as one report in `JUnit` XML
+    #[command(after_long_help = EXAMPLES, about = "Write the merged results of an execution or a workflow run as one JUnit XML report")]
+    Export {
+        /// An execution's id, or a task's name or id for its latest execution
+        #[arg(value_name = "TASK|ID", add = task_names())]
+        named: TaskRef,
+        /// The file to write or replace, instead of the standard output
+        #[arg(long, value_name = "FILE")]
+        to: Option<PathBuf>,
     },
 }
 
@@ -93,13 +120,14 @@ impl TestsCommand {
                 let request = Request::get(["api", "executions", &id, "tests"]).query("status", status);
                 let response = client.execute(&page.page(request)).await?;
                 let found: TestResults = response.parse()?;
-                let more = found.next_cursor.as_ref();
-                let more = more.map(|cursor| {
-                    format!("there is more: continue with --cursor {cursor}, or raise --limit")
-                });
-                let notes: Vec<String> = found.problems.iter().cloned().chain(more).collect();
+                let notes = with_more(&found.problems, found.next_cursor.as_deref());
                 print(screen, &response, &cases_table(&found.items), &summary(&found.counts), &notes)
             }
+            Self::Trend { latest, group, page } => {
+                let request = latest.request("trend", client).await?.query("group", group);
+                trend::print(&client.execute(&page.page(request)).await?, screen)
+            }
+            Self::Export { named, to } => export(&named, to, client, screen).await,
             Self::Flaky { latest, limit } => {
                 let request = latest.request("flaky", client).await?.query("limit", Some(limit));
                 let response = client.execute(&request).await?;
@@ -111,7 +139,7 @@ impl TestsCommand {
                 print(screen, &response, &flaky_table(&found, screen.zone), &summary, &found.problems)
             }
             Self::History { latest, case } => {
-                let request = latest.request("history", client).await?.query("case", Some(&case));
+                let request = latest.request("history", client).await?.query("search", Some(&case));
                 let response = client.execute(&request).await?;
                 let found: TestHistory = response.parse()?;
                 let summary = match found.items.len() {
@@ -120,13 +148,53 @@ impl TestsCommand {
                         visible(&case)
                     ),
                     results => {
-                        format!("results: {results}; executions with test results: {}", found.executions)
+                        let name = &found.items[0].full_name;
+                        let is_found =
+                            *name != case && found.items.iter().all(|other| other.full_name == *name);
+                        let name =
+                            if is_found { format!("case: {}; ", visible(name)) } else { String::new() };
+                        format!(
+                            "{name}results: {results}; executions with test results: {}",
+                            found.executions
+                        )
                     }
                 };
                 print(screen, &response, &history_table(&found.items, screen.zone), &summary, &found.problems)
             }
         }
     }
+}
+
+fn with_more(problems: &[String], cursor: Option<&str>) -> Vec<String> {
+    let more =
+        cursor.map(|cursor| format!("there is more: continue with --cursor {cursor}, or raise --limit"));
+    problems.iter().cloned().chain(more).collect()
+}
+
+async fn export(
+    named: &TaskRef,
+    to: Option<PathBuf>,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    let id = execution_of(named, client).await?;
+    let found: TestResults =
+        client.fetch(&Request::get(["api", "executions", &id, "tests"]).query("limit", Some(1))).await?;
+    found.problems.iter().for_each(|problem| note(&visible(problem)));
+    if found.counts.total == 0 {
+        return Err(Failure::stopped(summary(&found.counts)));
+    }
+    let report = client.execute(&Request::get(["api", "executions", &id, "tests", "export"])).await?.body;
+    let Some(path) = to else { return screen.line(report.trim_end()) };
+    std::fs::write(&path, report)
+        .map_err(|error| Failure::stopped(format!("cannot write {}: {error}", path.display())))?;
+    note(&format!("wrote {}: {}", path.display(), summary(&found.counts)));
+    Ok(())
+}
+
+/// A node of an earlier release has no full names.
+fn shown(name: &str, full_name: &str) -> String {
+    if full_name.is_empty() { name } else { full_name }.to_owned()
 }
 
 /// Resolves an execution id, or a task to its latest execution that has started.
@@ -171,7 +239,7 @@ fn print(
 fn summary(counts: &TestCounts) -> String {
     let TestCounts { total, passed, failed, skipped, flaky } = *counts;
     if total == 0 {
-        return "no test results: they appear after an attempt of an action with `junit`".into();
+        return "no test results: they appear once an attempt has ended and delivered a JUnit report".into();
     }
     CaseCounts { passed, failed, skipped, flaky }.to_string()
 }
@@ -182,11 +250,16 @@ fn cases_table(cases: &[TestCase]) -> Table {
     let mut table = Table::new(headers.chain(has_steps.then_some("STEP")).chain(["MESSAGE"]))
         .narrowing(&[Narrow::Below("MESSAGE"), Narrow::Hide("DURATION")]);
     for case in cases {
-        let cells = [case.status.to_string(), case.name.clone(), case.attempts.to_string(), duration(case)];
+        let cells = [
+            case.status.to_string(),
+            shown(&case.name, &case.full_name),
+            case.attempts.to_string(),
+            duration(case),
+        ];
         table.row(
             cells
                 .into_iter()
-                .chain(has_steps.then(|| step(case)))
+                .chain(has_steps.then(|| step(case.step.as_deref(), case.matrix.as_ref())))
                 .chain([first_line(case.message.as_deref())]),
         );
     }
@@ -196,7 +269,10 @@ fn cases_table(cases: &[TestCase]) -> Table {
 fn history_table(results: &[TestCase], zone: Zone) -> Table {
     let has_steps = results.iter().any(|case| case.step.is_some());
     let scheduled = format!("SCHEDULED ({})", zone.name());
-    let headers = [&scheduled, "STATUS", ">ATTEMPTS", ">DURATION", "EXECUTION"].into_iter();
+    let has_names = results.iter().any(|case| case.full_name != results[0].full_name);
+    let headers = [&scheduled, "STATUS", ">ATTEMPTS", ">DURATION", "EXECUTION"]
+        .into_iter()
+        .chain(has_names.then_some("CASE"));
     let mut table = Table::new(headers.chain(has_steps.then_some("STEP")).chain(["MESSAGE"])).narrowing(&[
         Narrow::Below("MESSAGE"),
         Narrow::NoYear("SCHEDULED"),
@@ -213,7 +289,8 @@ fn history_table(results: &[TestCase], zone: Zone) -> Table {
         table.row(
             cells
                 .into_iter()
-                .chain(has_steps.then(|| step(case)))
+                .chain(has_names.then(|| case.full_name.clone()))
+                .chain(has_steps.then(|| step(case.step.as_deref(), case.matrix.as_ref())))
                 .chain([first_line(case.message.as_deref())]),
         );
     }
@@ -226,7 +303,7 @@ fn flaky_table(found: &FlakyTests, zone: Zone) -> Table {
         .narrowing(&[Narrow::Below("MESSAGE"), Narrow::NoYear("LAST")]);
     for case in &found.items {
         table.row([
-            case.name.clone(),
+            shown(&case.name, &case.full_name),
             case.flaky.to_string(),
             case.failed.to_string(),
             case.results.to_string(),
@@ -242,10 +319,10 @@ fn duration(case: &TestCase) -> String {
 }
 
 /// The step with its matrix item.
-fn step(case: &TestCase) -> String {
-    let axes = case.matrix.iter().filter_map(|item| item.as_object()).flatten();
+fn step(step: Option<&str>, matrix: Option<&serde_json::Value>) -> String {
+    let axes = matrix.iter().filter_map(|item| item.as_object()).flatten();
     let axes: Vec<String> = axes.map(|(name, value)| format!("{name}={}", json_text(value))).collect();
-    let step = or_dash(&case.step);
+    let step = or_dash(&step);
     if axes.is_empty() { step } else { format!("{step} ({})", axes.join(", ")) }
 }
 

@@ -2,10 +2,11 @@
 
 use askama::Template;
 use escapement_api::handlers::executions::artifacts::respond_with_file;
+use escapement_domain::workflow::item_label;
 use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
 
 use super::frame::{Frame, Page, Visitor, encoded};
-use super::paging::ROWS_MAX;
+use super::paging::{ROWS_MAX, excerpt};
 
 #[derive(Template)]
 #[template(path = "artifacts.html")]
@@ -43,7 +44,12 @@ impl FileLink {
     fn of(view: &ArtifactView) -> Self {
         let path = encoded(&view.artifact.path);
         Self {
-            path: view.path_in_run(),
+            path: match (&view.step, &view.matrix) {
+                (Some(step), Some(item)) => {
+                    format!("{step} ({}) / {}", excerpt(item_label(item)), view.artifact.path)
+                }
+                _ => view.path_in_run(),
+            },
             address: format!(
                 "/executions/{}/artifacts/content?attempt={}&path={path}",
                 view.key.execution, view.attempt

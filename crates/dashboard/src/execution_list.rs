@@ -7,11 +7,11 @@ use askama::Template;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_service::TaskFilter;
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
 
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded};
-use super::now::why;
 use super::paging::cut_text;
 use super::tasks::{WAITING, shortened};
 
@@ -235,7 +235,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 
 fn listed(visitor: &Visitor, row: &ExecutionRow) -> ListedExecution {
     let service = &visitor.call.service;
-    let detail = service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row));
+    let detail = service.task_service().wait_reason(row.id).unwrap_or_else(|| error_of(row));
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),

@@ -8,6 +8,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
 use escapement_service::{Consistency, ServiceError, TaskFilter, TaskView};
@@ -227,20 +228,13 @@ async fn failure(visitor: &Visitor, task: TaskView, now: Timestamp) -> Result<Fa
         name,
         icon: StatusIcon::of(row.status),
         at: visitor.zone.relative(now, row.finished_at.unwrap_or(row.scheduled_at)),
-        reason: excerpt(visitor.zone.localize(&why(row))),
+        reason: excerpt(visitor.zone.localize(&error_of(row))),
         causes: causes.iter().take(LINES).filter(|_| is_news).map(|cause| excerpt(cause.heading())).collect(),
         lines: lines.iter().map(|line| Line::of(line, visitor.zone)).collect(),
         may_retry: may_operate
             && row.calling_run().is_none()
             && !service.monitor_service().is_monitor(&visitor.caller, row.task),
     })
-}
-
-/// The error or reason with which an execution ended.
-pub(crate) fn why(row: &ExecutionRow) -> String {
-    let error = row.error.as_ref().map(ToString::to_string);
-    let reason = || row.reason.as_ref().map(|reason| reason.explanation().into_owned());
-    error.or_else(reason).unwrap_or_default()
 }
 
 async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<OpenExecutionRow, PageError> {

@@ -12,6 +12,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::item_label;
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency, Service};
 
@@ -24,7 +25,6 @@ use super::csv::{optional_cell, pages};
 use super::execution_list::status_icon;
 use super::formatting::{DisplayTime, StatusIcon, format_duration, format_rough_duration};
 use super::frame::{Frame, Page, Visitor, see_other};
-use super::now::why;
 use super::paging::{cut_text, shrunk};
 
 /// How much of the parameters and of the result is shown until the user asks for all.
@@ -219,7 +219,7 @@ pub(crate) fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<
         }
         (_, lasted) => {
             let lasted = lasted.map(|lasted| format!(" after {lasted}")).unwrap_or_default();
-            match why(row) {
+            match error_of(row) {
                 why if why.is_empty() => format!("{lasted}."),
                 why => format!("{lasted}: {why}"),
             }
@@ -265,7 +265,7 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
         optional_cell(run.lateness_ms()),
         run.attempt.to_string(),
         optional_cell(run.attempts.last().map(|attempt| &attempt.worker)),
-        why(run),
+        error_of(run),
     ]
 }
 

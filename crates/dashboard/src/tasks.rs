@@ -20,6 +20,7 @@ use escapement_domain::schedule::DisplayedInstant;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::{json, yaml};
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::schedules::occurrence_input::pause_terms;
 use escapement_service::tasks::condition::TaskCondition;
@@ -34,7 +35,6 @@ use super::execution_list::{parameter_values, status_icon, task_name, trigger_na
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::monitor::MonitorSection;
-use super::now::why;
 use super::paging::{count_within, cut_text, excerpt, html_bytes, shrunk};
 use super::task_history::{VersionSummary, latest_versions};
 use super::zone::Zone;
@@ -169,7 +169,7 @@ impl ExecutionListRow {
             why: excerpt(
                 visitor
                     .zone
-                    .localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| why(row))),
+                    .localize(&service.task_service().wait_reason(row.id).unwrap_or_else(|| error_of(row))),
             ),
         }
     }
@@ -310,7 +310,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         may_start: visitor.caller.may_start_task(&task).is_ok(),
         may_operate: visitor.may_operate(&task),
         may_change: visitor.caller.may_change_task(&task).is_ok(),
-        has_tests: escapement_service::test_results::has_junit(&task.definition.action),
+        has_tests: visitor.call.service.test_result_service().has_results(&visitor.caller, id),
         requested_time,
         explanation: explained
             .instant

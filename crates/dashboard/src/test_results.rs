@@ -1,14 +1,18 @@
-//! The pages of test results: an execution's cases, a task's flakiest cases, and the history of one case.
+//! The pages of test results: an execution's cases, and the history of one case.
+
+mod charts;
+mod trend;
 
 use askama::Template;
-use escapement_api::handlers::test_results::{executions, status};
+use escapement_api::handlers::test_results::{executions, respond_with_report, status};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Span;
-use escapement_service::test_results::{CaseCounts, CaseStatus, FlakyCase, MergedCase};
+use escapement_service::read_models::ExecutionRow;
+use escapement_service::test_results::{CaseCounts, CaseStatus, MergedCase};
 
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
-use super::frame::{Frame, Page, Visitor, encoded};
+use super::frame::{Frame, Page, Visitor, encoded, see_other};
 use super::paging::{first_row, fitted};
 
 #[derive(Template)]
@@ -23,6 +27,8 @@ struct TestsPage {
     /// The path of the page, if its cases can be searched.
     search_path: Option<String>,
     search: String,
+    /// The label of the button that retries the failed cases.
+    retry: Option<String>,
     problems: Vec<String>,
     /// The text and the path of each filter, and whether it is selected.
     filters: Vec<(String, String, bool)>,
@@ -35,7 +41,8 @@ struct CaseRow {
     icon: StatusIcon,
     /// The case's name and the path of its history. Absent in the history itself.
     case: Option<(String, String)>,
-    execution: ExecutionId,
+    /// Absent if retention has removed it.
+    execution: Option<ExecutionId>,
     at: DisplayTime,
     step: String,
     detail: String,
@@ -53,6 +60,7 @@ impl TestsPage {
             about: String::new(),
             search_path: None,
             search: String::new(),
+            retry: None,
             problems,
             filters: Vec::new(),
             rows: Vec::new(),
@@ -80,7 +88,7 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     let mut cases: Vec<&MergedCase> = tests
         .cases
         .iter()
-        .filter(|case| part.is_empty() || case.name.to_lowercase().contains(&part))
+        .filter(|case| [&case.name, &case.full_name].iter().any(|name| name.to_lowercase().contains(&part)))
         .collect();
     let filter = |status: CaseStatus| {
         let count = cases.iter().filter(|case| case.status == status).count();
@@ -93,9 +101,12 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     let filters: Vec<_> =
         std::iter::once(all).chain(CaseStatus::ALL.into_iter().filter_map(filter)).collect();
     cases.retain(|case| only.is_none_or(|only| only == case.status));
-    let named =
-        |case: &&MergedCase| CaseRow { case: Some(link(row.task, &case.name)), ..case_row(&visitor, case) };
+    let named = |case: &&MergedCase| CaseRow {
+        case: Some(link(row.task, &case.full_name)),
+        ..case_row(&visitor, case)
+    };
     let headline = if counts.total() == 0 { "No test results".into() } else { counts.to_string() };
+    let retry = retry_label(&visitor, &row, counts).await;
     let about = if row.status.is_final() {
         "The results of all attempts, merged."
     } else {
@@ -106,6 +117,7 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
         about: about.into(),
         search_path: (counts.total() > 0).then(|| format!("/executions/{}/tests", row.id)),
         search: search.clone(),
+        retry: retry.clone(),
         filters: filters.clone(),
         rows: cases.iter().skip(start).take(limit).map(named).collect(),
         next: (cases.len() > start + limit).then(|| path(only, start + limit)),
@@ -113,50 +125,56 @@ pub(crate) async fn of_execution(visitor: Visitor) -> Page {
     })))
 }
 
-/// The flakiest cases of a task, or with `case` the history of one.
+/// The label of the button that retries the failed cases, if the user can.
+async fn retry_label(visitor: &Visitor, row: &ExecutionRow, counts: CaseCounts) -> Option<String> {
+    let service = &visitor.call.service;
+    let is_possible = row.status.is_failure()
+        && counts.failed > 0
+        && !row.id.is_step()
+        && row.calling_run().is_none()
+        && service.execution_service().may_control(&visitor.caller, row).is_ok()
+        && service.workflow_service().knows_failed_cases(row).await.ok()?;
+    is_possible.then(|| format!("Retry {}", counted(counts.failed, "failed case", "failed cases")))
+}
+
+pub(crate) async fn retry(visitor: Visitor) -> Page {
+    let id = visitor.call.execution()?;
+    visitor.call.service.workflow_service().retry_failed_cases(&visitor.caller, id, None).await?;
+    Ok(see_other(&format!("/executions/{id}")))
+}
+
+pub(crate) async fn export(visitor: Visitor) -> Page {
+    Ok(respond_with_report(&visitor.call, &visitor.caller).await?)
+}
+
+/// The trend of a task, or with `case` the history of the cases that match.
 pub(crate) async fn of_task(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
-    let name = parameters.text("case");
     let executions = executions(&mut parameters);
     let start = first_row(&mut parameters);
+    let Some(name) = parameters.text("case").filter(|name| !name.trim().is_empty()) else {
+        return trend::show(&visitor, parameters, executions, start).await;
+    };
     parameters.finish()?;
     let task = visitor.call.task()?;
     let service = visitor.call.service.test_result_service();
-    let latest =
-        |count: usize| format!("the latest {} with test results", counted(count, "execution", "executions"));
-    let case = name.as_ref().map(|name| format!("&case={}", encoded(name))).unwrap_or_default();
-    let next = |count: usize, limit: usize| {
-        (count > start + limit)
-            .then(|| format!("/tasks/{task}/tests?executions={executions}&start={}{case}", start + limit))
-    };
-    let Some(name) = name else {
-        let found = service.flaky_cases(&visitor.caller, task, executions).await?;
-        let count = found.cases.len();
-        let headline = match count {
-            0 => "No flaky test cases".into(),
-            _ => counted(count, "flaky test case", "flaky test cases"),
-        };
-        return Ok(visitor.show(&fitted(|limit| TestsPage {
-            about: format!("Cases that failed and then passed, in {}.", latest(found.executions)),
-            rows: found
-                .cases
-                .iter()
-                .skip(start)
-                .take(limit)
-                .map(|case| flaky_row(&visitor, task, case))
-                .collect(),
-            next: next(count, limit),
-            ..TestsPage::new(&visitor, task, headline.clone(), found.problems.clone())
-        })));
-    };
-    let history = service.case_history(&visitor.caller, task, &name, executions).await?;
+    let history = service.search_history(&visitor.caller, task, &name, executions).await?;
     let counts: CaseCounts = history.results.iter().map(|case| case.status).collect();
+    let first = history.results.first().map(|case| &case.full_name);
+    let only = first.filter(|first| history.results.iter().all(|case| case.full_name == **first));
+    let row = |case: &MergedCase| CaseRow {
+        case: only.is_none().then(|| link(task, &case.full_name)),
+        ..case_row(&visitor, case)
+    };
+    let next =
+        |start| format!("/tasks/{task}/tests?executions={executions}&start={start}&case={}", encoded(&name));
+    let latest = counted(history.executions, "execution", "executions");
     Ok(visitor.show(&fitted(|limit| TestsPage {
-        parent: Some((format!("/tasks/{task}/tests"), "flaky tests")),
-        about: format!("{counts} in {}.", latest(history.executions)),
-        rows: history.results.iter().skip(start).take(limit).map(|case| case_row(&visitor, case)).collect(),
-        next: next(history.results.len(), limit),
-        ..TestsPage::new(&visitor, task, name.clone(), history.problems.clone())
+        parent: Some((format!("/tasks/{task}/tests"), "Tests")),
+        about: format!("{counts} in the latest {latest} with test results."),
+        rows: history.results.iter().skip(start).take(limit).map(row).collect(),
+        next: (history.results.len() > start + limit).then(|| next(start + limit)),
+        ..TestsPage::new(&visitor, task, only.unwrap_or(&name).clone(), history.problems.clone())
     })))
 }
 
@@ -170,22 +188,11 @@ fn case_row(visitor: &Visitor, case: &MergedCase) -> CaseRow {
     CaseRow {
         icon: icon(case.status),
         case: None,
-        execution: case.source.execution,
+        execution: Some(case.source.execution)
+            .filter(|id| visitor.call.service.execution_service().is_retained(&visitor.caller, *id)),
         at: visitor.zone.day(case.source.scheduled_at),
         step: case.source.label(),
         detail: attempts.into_iter().chain(duration).collect::<Vec<_>>().join(", "),
-        message: case.message.clone().unwrap_or_default(),
-    }
-}
-
-fn flaky_row(visitor: &Visitor, task: TaskId, case: &FlakyCase) -> CaseRow {
-    CaseRow {
-        icon: icon(CaseStatus::Flaky),
-        case: Some(link(task, &case.name)),
-        execution: case.last.execution,
-        at: visitor.zone.day(case.last.scheduled_at),
-        step: case.last.label(),
-        detail: format!("flaky in {} of {}, failed in {}", case.flaky, case.results, case.failed),
         message: case.message.clone().unwrap_or_default(),
     }
 }

@@ -58,6 +58,8 @@ struct RunPage {
     may_cancel: bool,
     may_edit: bool,
     has_tests: bool,
+    /// Whether a step has named the cases that a retry could repeat.
+    has_failed_cases: bool,
     chart: Option<RolloutChart>,
     hosts: Option<HostGroups>,
     steps: Option<StepList>,
@@ -209,6 +211,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         may_cancel: may_operate && !row.status.is_final(),
         may_edit: task.is_some_and(|task| caller.may_change_task(&task).is_ok()),
         has_tests: service.test_result_service().may_have_results(caller, &row),
+        has_failed_cases: run.rows().any(|row| row.status != Status::Succeeded && row.retry_items.is_some()),
         chart: hosts_step.and_then(|step| RolloutChart::of(&run, step)),
         hosts: match hosts_step {
             Some(step) => Some(HostGroups::of(&run, step, &host_facts).await),

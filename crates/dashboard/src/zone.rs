@@ -48,7 +48,7 @@ impl Zone {
         self.local(at).map_or(0, |local| i64::from(local.offset().local_minus_utc()) * 1_000)
     }
 
-    fn format_local(self, at: Timestamp, format: &str) -> String {
+    pub(crate) fn format_local(self, at: Timestamp, format: &str) -> String {
         self.local(at).map_or_else(|| at.to_string(), |local| local.format(format).to_string())
     }
 

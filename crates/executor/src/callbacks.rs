@@ -13,9 +13,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Entropy};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Entropy, Finished};
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::AttemptOutcome;
+use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::task::sealed::Sealed;
@@ -47,6 +48,36 @@ pub enum CallbackMessage {
         /// The format version that added this variant.
         since: Since<15>,
     },
+    /// The attempt finished, and the node that received the callback has stored its files.
+    Delivered {
+        /// The digest of the outcome that the target reported, by which a repetition is recognised.
+        reported: [u8; 32],
+        /// The outcome after its test reports were applied.
+        outcome: AttemptOutcome,
+        /// The files.
+        artifacts: Vec<Artifact>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+}
+
+impl CallbackMessage {
+    /// Creates [`Self::Delivered`].
+    #[must_use]
+    pub fn delivered(reported: &AttemptOutcome, outcome: AttemptOutcome, artifacts: Vec<Artifact>) -> Self {
+        Self::Delivered { reported: digest(reported), outcome, artifacts, since: Since }
+    }
+
+    /// The digest of the reported outcome and the attempt's end, unless the attempt goes on.
+    fn into_end(self) -> Option<([u8; 32], Finished)> {
+        match self {
+            Self::Alive | Self::Progress { .. } => None,
+            Self::Ended(outcome) => Some((digest(&outcome), end_of(outcome).into())),
+            Self::Delivered { reported, outcome, artifacts, .. } => {
+                Some((reported, Finished { artifacts, ..end_of(outcome).into() }))
+            }
+        }
+    }
 }
 
 /// The attempt's status, returned to the target and to the node that received the callback.
@@ -110,7 +141,7 @@ struct PendingAttempt {
 
 /// The state of an attempt.
 enum CallbackStage {
-    Waiting(oneshot::Sender<AttemptEnd>),
+    Waiting(oneshot::Sender<Finished>),
     /// The target reported an outcome with this digest.
     Reported([u8; 32]),
     /// The attempt ended without a callback.
@@ -126,24 +157,21 @@ impl PendingAttempt {
 
     /// Applies a callback received at `now`. Returns whether it was accepted.
     fn accept(&mut self, callback: CallbackMessage, now: Duration) -> bool {
-        match (&self.stage, callback) {
-            (CallbackStage::Waiting(_), CallbackMessage::Alive | CallbackMessage::Progress { .. }) => {}
-            (CallbackStage::Waiting(_), CallbackMessage::Ended(outcome)) => {
-                let reported = CallbackStage::Reported(digest(&outcome));
+        match (&self.stage, callback.into_end()) {
+            (CallbackStage::Waiting(_), None) => {}
+            (CallbackStage::Waiting(_), Some((reported, finished))) => {
+                let reported = CallbackStage::Reported(reported);
                 let CallbackStage::Waiting(end) = std::mem::replace(&mut self.stage, reported) else {
                     return false;
                 };
                 // The waiting task may just have been aborted.
-                if end.send(end_of(outcome)).is_err() {
+                if end.send(finished).is_err() {
                     self.stage = CallbackStage::Finished;
                     return false;
                 }
             }
-            (CallbackStage::Reported(first), CallbackMessage::Ended(outcome)) => {
-                return *first == digest(&outcome);
-            }
-            (CallbackStage::Reported(_), CallbackMessage::Alive | CallbackMessage::Progress { .. })
-            | (CallbackStage::Finished, _) => return false,
+            (CallbackStage::Reported(first), Some((reported, _))) => return *first == reported,
+            (CallbackStage::Reported(_), None) | (CallbackStage::Finished, _) => return false,
         }
         self.last_contact = now;
         self.has_called_back = true;
@@ -235,7 +263,7 @@ impl Callbacks {
         let task = found.task;
         let message = match &callback {
             CallbackMessage::Progress { message, .. } => Some(found.mask.text(message.clone())),
-            CallbackMessage::Alive | CallbackMessage::Ended(_) => None,
+            _ => None,
         };
         if !found.accept(callback, now) {
             return CallbackResponse::TooLate { tenant, task };
@@ -254,7 +282,7 @@ impl Callbacks {
         &self,
         order: &AttemptOrder,
         heartbeat_timeout: Option<Span>,
-    ) -> (CallbackGuard, oneshot::Receiver<AttemptEnd>) {
+    ) -> (CallbackGuard, oneshot::Receiver<Finished>) {
         let (end, ended) = oneshot::channel();
         let now = self.clock.monotonic();
         let token = self.secrets.token(self.node, order.execution, order.fencing_token);
@@ -346,7 +374,8 @@ fn digest(outcome: &AttemptOutcome) -> [u8; 32] {
 }
 
 /// Converts a reported outcome to the executor's result type.
-fn end_of(outcome: AttemptOutcome) -> AttemptEnd {
+#[must_use]
+pub fn end_of(outcome: AttemptOutcome) -> AttemptEnd {
     let text = |sealed: Option<Sealed>| {
         let bytes = sealed.as_ref()?.open().ok()?;
         std::str::from_utf8(bytes).ok().map(str::to_owned)
@@ -419,7 +448,7 @@ mod tests {
         assert!(expected.stop(), "the target sent a heartbeat");
         let status = callbacks.handle_callback(order.execution, token, done());
         assert_eq!(status, status_of(&order, Span::minutes(1), true));
-        assert_eq!(ended.try_recv(), Ok(AttemptEnd::Succeeded { result: Some("{\"n\":1}".into()) }));
+        assert_eq!(ended.try_recv(), Ok(AttemptEnd::Succeeded { result: Some("{\"n\":1}".into()) }.into()));
         drop(expected);
         assert_eq!(
             callbacks.handle_callback(order.execution, token, done()),

@@ -12,6 +12,7 @@ mod encoding;
 mod keep_alive;
 mod pool;
 mod proxy;
+mod report;
 mod request;
 mod response;
 mod server;
@@ -28,9 +29,10 @@ use escapement_actors::projection::OUTPUT_BYTES;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::RETRY_AFTER_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
+use escapement_domain::test_history::has_results;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::reloadable::Reloadable;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap};
 use tokio::sync::oneshot;
@@ -42,7 +44,7 @@ use super::callbacks::{CallbackGuard, Callbacks};
 use super::egress::{EgressRefused, EgressRule};
 use super::output::Transcript;
 use super::secrets::{MaskingExecutor, SecretUse};
-use super::{ExecutorError, failed, failure};
+use super::{ArtifactExchange, AttemptFiles, ExecutorError, failed, failure};
 use connector::Connector;
 use pool::{Pool, SendFailure};
 pub use proxy::Route;
@@ -56,13 +58,15 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs [`Action::Http`].
 #[derive(Clone)]
-pub struct HttpExecutor(Reloadable<Client>);
+pub struct HttpExecutor(pub(crate) Reloadable<Client>);
 
 pub(crate) struct Client {
     pool: Pool,
     targets: Targets,
     callbacks: Callbacks,
     clock: Arc<dyn Clock>,
+    /// Stores the responses that are test reports.
+    pub(crate) exchange: Arc<OnceLock<Arc<dyn ArtifactExchange>>>,
 }
 
 impl std::fmt::Debug for HttpExecutor {
@@ -89,7 +93,8 @@ impl HttpExecutor {
     /// stricter rule.
     pub(crate) fn prepare(&self, egress: EgressRule, route: &Route) -> Result<Client, ExecutorError> {
         let current = self.0.get();
-        Client::new(egress, route, current.callbacks.clone(), current.clock.clone())
+        let client = Client::new(egress, route, current.callbacks.clone(), current.clock.clone())?;
+        Ok(Client { exchange: current.exchange.clone(), ..client })
     }
 
     /// Uses this client for attempts that start from now on.
@@ -106,7 +111,7 @@ impl Client {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ExecutorError> {
         let pool = Pool::new(Connector::new(egress, route)?, clock.clone());
-        Ok(Self { pool, targets: Targets::default(), callbacks, clock })
+        Ok(Self { pool, targets: Targets::default(), callbacks, clock, exchange: Arc::default() })
     }
 
     /// Calls the target and waits until the attempt ends, either with the response or with the heartbeat
@@ -119,7 +124,7 @@ impl Client {
         expected: Option<&CallbackGuard>,
         transcript: &Transcript,
         received: &OnceLock<StatusCode>,
-    ) -> AttemptEnd {
+    ) -> Finished {
         // The cache outlives the attempt.
         let target = if url_has_secret {
             Target::parse(&action.url).map(Arc::new)
@@ -128,14 +133,14 @@ impl Client {
         };
         let target = match target {
             Ok(target) => target,
-            Err(error) => return fail_attempt(transcript, FailureClass::Other, error),
+            Err(error) => return fail_attempt(transcript, FailureClass::Other, error).into(),
         };
         let server = self.pool.server(target.pool_key);
         let destination = Destination { action, target: &target, server: &server };
         // Boxed, so that calls take little memory while they wait.
         let call = || Box::pin(self.call(order, destination, expected, transcript, received));
         let expected = match server.in_turn(call).await {
-            CallOutcome::End(end) => return end,
+            CallOutcome::End(finished) => return finished,
             CallOutcome::Later(expected) => expected,
         };
         transcript.system("waiting for the target's callback");
@@ -146,6 +151,7 @@ impl Client {
             FailureClass::TimedOut,
             "heartbeat timeout: the target stopped sending heartbeats".into(),
         )
+        .into()
     }
 
     async fn call<'e>(
@@ -175,7 +181,19 @@ impl Client {
         let idle_timeout = keep_alive::idle_timeout(response.headers());
         let status = *received.get_or_init(|| response.status());
         let retry_after = if status.is_success() { None } else { self.retry_after(response.headers()) };
-        let body = match connection.drive(Body::read(response, order.result_bytes_max, transcript)).await {
+        let is_accepted = expected.is_some() && status == StatusCode::ACCEPTED;
+        let mut report = None;
+        let reading = if action.junit && !is_accepted && report::is_report(&response) {
+            let writer = self.exchange.get().ok_or("this node cannot store artifacts".into());
+            let files = match writer.and_then(|exchange| exchange.create(order)) {
+                Ok(writer) => report.insert(AttemptFiles::new(writer, transcript)),
+                Err(error) => return fail_attempt(transcript, FailureClass::Other, error).into(),
+            };
+            Either::Left(Box::pin(report::read(response, files, order.result_bytes_max)))
+        } else {
+            Either::Right(Body::read(response, order.result_bytes_max, transcript))
+        };
+        let body = match connection.drive(reading).await {
             Ok(body) => body,
             Err(error) => {
                 let (class, error) = explain(&error, false);
@@ -187,26 +205,14 @@ impl Client {
         server.keep(connection, now + idle_timeout);
         let elapsed_ms = now.saturating_sub(started).as_millis();
         transcript.system(format!("{status} after {elapsed_ms} ms, {} bytes", body.length()));
-        match expected {
-            Some(expected) if status == StatusCode::ACCEPTED => return CallOutcome::Later(expected),
-            _ if status.is_success() => {
-                return AttemptEnd::Succeeded { result: Some(body.into_result(status, transcript.mask())) }
-                    .into();
-            }
-            _ => {}
+        if let Some(expected) = expected.filter(|_| is_accepted) {
+            return CallOutcome::Later(expected);
         }
-        if let Some(wait) = retry_after {
-            transcript.system(format!("the target asked to retry after {wait}"));
+        let end = end_of_call(status, body, retry_after, transcript);
+        match report {
+            Some(files) => CallOutcome::End(files.conclude(end, order.retry_items.as_deref()).await),
+            None => end.into(),
         }
-        let not_followed = if status.is_redirection() { "; redirects are not followed" } else { "" };
-        let error = format!("the target responded with {status}{not_followed}");
-        AttemptEnd::Failed(AttemptFailure {
-            retry_after,
-            failed_items: body.failed_items(transcript),
-            result: Some(body.into_result(status, transcript.mask())),
-            ..failure(FailureClass::HttpStatus(status.as_u16()), error)
-        })
-        .into()
     }
 
     /// Parses `Retry-After`, given in seconds or as an HTTP date.
@@ -221,6 +227,28 @@ impl Client {
         let until = Timestamp(i64::try_from(until.as_millis()).ok()?);
         Some(until.since(self.clock.now()).min(RETRY_AFTER_MAX))
     }
+}
+
+fn end_of_call(
+    status: StatusCode,
+    body: Body,
+    retry_after: Option<Span>,
+    transcript: &Transcript,
+) -> AttemptEnd {
+    if status.is_success() {
+        return AttemptEnd::Succeeded { result: Some(body.into_result(status, transcript.mask())) };
+    }
+    if let Some(wait) = retry_after {
+        transcript.system(format!("the target asked to retry after {wait}"));
+    }
+    let not_followed = if status.is_redirection() { "; redirects are not followed" } else { "" };
+    let error = format!("the target responded with {status}{not_followed}");
+    AttemptEnd::Failed(AttemptFailure {
+        retry_after,
+        failed_items: body.failed_items(transcript),
+        result: Some(body.into_result(status, transcript.mask())),
+        ..failure(FailureClass::HttpStatus(status.as_u16()), error)
+    })
 }
 
 impl Executor for HttpExecutor {
@@ -259,16 +287,16 @@ impl MaskingExecutor for HttpExecutor {
             };
             let received = OnceLock::new();
             let mut ended = std::pin::pin!(reported(ended, &transcript));
-            let end = tokio::select! {
+            let mut finished = tokio::select! {
                 biased;
                 () = cancel.cancelled() => {
                     // A target that sends heartbeats is asked to stop, and gets time to confirm.
                     if expected.as_ref().is_some_and(CallbackGuard::stop) {
                         transcript.system("cancelled: the target will be asked to stop at its next heartbeat");
-                        tokio::time::timeout(CANCEL_TIMEOUT, ended).await.unwrap_or(AttemptEnd::Cancelled)
+                        tokio::time::timeout(CANCEL_TIMEOUT, ended).await.unwrap_or(AttemptEnd::Cancelled.into())
                     } else {
                         transcript.system("cancelled: request aborted");
-                        AttemptEnd::Cancelled
+                        AttemptEnd::Cancelled.into()
                     }
                 }
                 end = &mut ended => end,
@@ -280,10 +308,20 @@ impl MaskingExecutor for HttpExecutor {
                         }
                         _ if expected.is_some() => format!("no completion callback within {}", order.timeout),
                         _ => format!("no response within {}", order.timeout),
-                    })
+                    }).into()
                 }
             };
-            end.into()
+            if action.junit
+                && !has_results(&finished.artifacts)
+                && let AttemptEnd::Succeeded { result } = &mut finished.end
+            {
+                let failed = failure(
+                    FailureClass::Other,
+                    "reported as succeeded, but the callback had no test report",
+                );
+                finished.end = AttemptFailure { result: result.take(), ..failed }.into();
+            }
+            finished
         })
     }
 }
@@ -299,19 +337,19 @@ struct Destination<'a> {
 /// The outcome of a call.
 enum CallOutcome<'e> {
     /// The attempt has ended.
-    End(AttemptEnd),
+    End(Finished),
     /// The target will report the outcome by callback.
     Later(&'e CallbackGuard),
 }
 
 impl From<AttemptEnd> for CallOutcome<'_> {
     fn from(end: AttemptEnd) -> Self {
-        Self::End(end)
+        Self::End(end.into())
     }
 }
 
 /// Waits for the outcome from a callback. Never resolves if no callback is expected.
-async fn reported(ended: Option<oneshot::Receiver<AttemptEnd>>, transcript: &Transcript) -> AttemptEnd {
+async fn reported(ended: Option<oneshot::Receiver<Finished>>, transcript: &Transcript) -> Finished {
     if let Some(ended) = ended
         && let Ok(end) = ended.await
     {

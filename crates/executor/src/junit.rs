@@ -5,6 +5,7 @@
 
 mod collector;
 mod results;
+mod suites;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -13,17 +14,16 @@ mod xml;
 use std::io::{self, Read};
 
 use bytes::{Buf as _, Bytes};
-use escapement_actors::ports::{AttemptEnd, AttemptOrder};
-use escapement_domain::task::action::Action;
+use escapement_actors::ports::AttemptEnd;
 use tokio::sync::{mpsc, oneshot};
 
 use self::collector::Collector;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus};
-use self::verdict::RetryItems;
+pub(crate) use self::verdict::{Engine, RetryItems};
 use crate::mask::Mask;
 
 /// The path of the artifact that holds an attempt's [`AttemptResults`] as JSON.
-pub const RESULTS_PATH: &str = ".escapement/test-results.json";
+pub const RESULTS_PATH: &str = escapement_domain::test_history::RESULTS_PATH;
 
 /// Chunks that may wait for the parser.
 const QUEUED_CHUNKS_MAX: usize = 4;
@@ -38,23 +38,16 @@ enum Input {
 
 /// Parses the reports of one attempt while they arrive. A separate thread does the work, because a large report
 /// would delay the other attempts of the node.
-pub(crate) struct ReportReader<'a> {
-    pattern: &'a str,
-    items: RetryItems<'a>,
+pub(crate) struct ReportReader {
+    /// The problem if no report arrives.
+    absence: String,
     input: mpsc::Sender<Input>,
     parser: oneshot::Receiver<Collector>,
     has_input: bool,
 }
 
-impl<'a> ReportReader<'a> {
-    /// The reader for an attempt, if its action has `junit`.
-    pub(crate) fn of(order: &'a AttemptOrder, has_named_items: bool, mask: &Mask) -> Option<Self> {
-        let Action::Process(action) = &order.action else { return None };
-        let items = RetryItems { given: order.retry_items.as_deref(), are_named_by_program: has_named_items };
-        Some(Self::new(action.junit.as_deref()?, items, mask.clone()))
-    }
-
-    fn new(pattern: &'a str, items: RetryItems<'a>, mask: Mask) -> Self {
+impl ReportReader {
+    pub(crate) fn new(absence: String, mask: Mask) -> Self {
         let (input, mut receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
         let parser = on_thread(move || {
             let mut collector = Collector::new(mask);
@@ -70,7 +63,7 @@ impl<'a> ReportReader<'a> {
             }
             collector
         });
-        Self { pattern, items, input, parser, has_input: false }
+        Self { absence, input, parser, has_input: false }
     }
 
     /// Starts the next report.
@@ -79,13 +72,13 @@ impl<'a> ReportReader<'a> {
     }
 
     /// Continues the current report. An empty chunk ends it.
-    pub(crate) async fn write(&mut self, chunk: &[u8]) {
-        self.send(Input::Chunk(Bytes::copy_from_slice(chunk))).await;
+    pub(crate) async fn write(&mut self, chunk: Bytes) {
+        self.send(Input::Chunk(chunk)).await;
     }
 
     /// Records that a report may be missing from the results.
     pub(crate) async fn add_problem(&mut self, problem: String) {
-        self.write(&[]).await;
+        self.write(Bytes::new()).await;
         self.send(Input::Problem(problem)).await;
     }
 
@@ -97,20 +90,24 @@ impl<'a> ReportReader<'a> {
 
     /// Applies the results to the attempt's end, and returns them in their stored form. `note` gets the lines
     /// for the attempt's output.
-    pub(crate) async fn finish(mut self, end: &mut AttemptEnd, mut note: impl FnMut(String)) -> Vec<u8> {
+    pub(crate) async fn finish(
+        mut self,
+        end: &mut AttemptEnd,
+        items: RetryItems<'_>,
+        mut note: impl FnMut(String),
+    ) -> Vec<u8> {
         if !self.has_input {
-            self.add_problem(format!("this attempt wrote no test report that matches `{}`", self.pattern))
-                .await;
+            self.add_problem(self.absence.clone()).await;
         }
         drop(self.input);
         let results = match self.parser.await {
             Ok(collector) => collector.finish(matches!(end, AttemptEnd::Succeeded { .. })),
             Err(_) => AttemptResults {
-                cases: Vec::new(),
                 problems: vec!["internal error while reading the test reports".into()],
+                ..AttemptResults::default()
             },
         };
-        *end = verdict::apply(&results, end.clone(), self.items, &mut note);
+        *end = verdict::apply(&results, end.clone(), items, &mut note);
         // Strings and integers always serialize.
         let stored = on_thread(move || serde_json::to_vec(&results).unwrap_or_default());
         stored.await.unwrap_or_default()

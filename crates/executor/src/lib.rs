@@ -23,6 +23,7 @@ mod container;
 mod descriptors;
 mod egress;
 mod file_rules;
+mod files;
 mod http;
 mod items;
 pub mod junit;
@@ -48,7 +49,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use builtin::{Backups, BuiltinExecutor, Housekeeping, Reports};
-pub use callbacks::{CallbackMessage, CallbackResponse, CallbackStatus, Callbacks};
+pub use callbacks::{CallbackMessage, CallbackResponse, CallbackStatus, Callbacks, end_of};
 pub use container::{ATTEMPT_FILES, ContainerRules, check_container_variable, check_image, check_mount_path};
 pub use descriptors::raise_open_file_limit as take_all_descriptors;
 pub use egress::{Cidr, EgressRefused, EgressRule};
@@ -56,6 +57,7 @@ use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Exec
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::ERROR_BYTES_MAX;
 pub use file_rules::{FileRules, Sandbox};
+pub use files::{AttemptFiles, FileContent};
 pub use http::{HttpExecutor, Route};
 pub use launcher::{LAUNCH_PROCESS, launch_process};
 pub use lease_token::LeaseToken;
@@ -145,7 +147,10 @@ pub fn executors(
     let http = HttpExecutor::new(options.egress, &options.route, options.callbacks, Arc::clone(clock))?;
     let process =
         ProcessExecutor::new(options.programs, options.work, LauncherCommand::default(), Arc::clone(clock))?;
-    options.artifacts.into_iter().for_each(|exchange| process.use_exchange(exchange));
+    if let Some(exchange) = options.artifacts {
+        http.0.get().exchange.get_or_init(|| exchange.clone());
+        process.use_exchange(exchange);
+    }
     let opening = |within: Arc<dyn secrets::MaskingExecutor>| {
         let secrets = options.secrets.clone();
         let id_tokens = options.id_tokens.clone();

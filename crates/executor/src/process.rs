@@ -38,7 +38,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
 use super::container::ContainerHandle;
-use super::junit::ReportReader;
+use super::files::AttemptFiles;
+use super::junit::{Engine, RetryItems};
 use super::launcher::{GuardianMessage, LAUNCH_PROCESS, Launch, Stop};
 use super::output::Transcript;
 use super::removal::remove;
@@ -47,7 +48,7 @@ use super::secrets::{MaskingExecutor, SecretUse};
 use super::tenant_threads::TenantShares;
 use super::{ExecutorError, failed, failure, items};
 pub use artifacts::{ArtifactExchange, InputArtifact};
-use artifacts::{Receiver, fetch_inputs};
+use artifacts::{fetch_inputs, receive};
 use end::{Stopped, end};
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
@@ -452,15 +453,22 @@ impl Attempt {
             transcript.system("the output pipes stayed open after the program exited");
         }
         transcript.finish();
-        let has_named_items = failed_items.is_some();
+        let are_named_by_engine = failed_items.is_some();
         let mut finished =
             Finished { usage, ..end(stopped, last, result, failed_items.flatten(), transcript).into() };
         if let Some(writer) = writer {
-            let reports = ReportReader::of(order, has_named_items, transcript.mask());
+            let mut files = AttemptFiles::new(writer, transcript);
+            if let Some(pattern) = order.action.junit() {
+                files.expect_reports(format!("this attempt wrote no test report that matches `{pattern}`"));
+            }
             let cancelled = cancel.cancelled().then(|()| tokio::time::sleep(GRACE_FOR_ARTIFACTS));
             let deadline = select(Box::pin(out_of_time), Box::pin(cancelled)).map(drop);
-            Receiver::new(writer, transcript, reports)
-                .receive(self.from_guardian.get_mut(), deadline, &mut finished)
+            if let Err(error) = receive(&mut files, self.from_guardian.get_mut(), deadline).await {
+                files.fail(&error);
+            }
+            let given = order.retry_items.as_deref();
+            files
+                .finish(&mut finished, RetryItems { given, are_named_by_engine, engine: Engine::Program })
                 .await;
         }
         self.reap().await;

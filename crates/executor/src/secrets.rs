@@ -190,6 +190,7 @@ mod tests {
             headers: [("Authorization".to_owned(), header.to_owned())].into(),
             body: Some(body.into()),
             completion: Default::default(),
+            junit: false,
         }
     }
 

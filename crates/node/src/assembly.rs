@@ -27,6 +27,7 @@ use escapement_raft::{Disk, Formation, Group, Options, StartError, Transport, fo
 use escapement_security::Vault;
 use escapement_service::agents::gateway::GatewayDependencies;
 use escapement_service::notifications::Messenger;
+use escapement_service::test_results::TestResultService;
 use escapement_service::{Configuration, Service, ServiceDependencies};
 use escapement_telemetry::{Spans, TracedLeader};
 use tokio::runtime::Handle;
@@ -441,6 +442,7 @@ impl Core {
         tokio::task::spawn_local(handover.run());
         tokio::task::spawn_local(step_down_with_a_bad_clock(group.clone(), clocks.clone()));
         tokio::task::spawn_local(timekeeper.run());
+        tokio::task::spawn_local(TestResultService::record_history(service.clone()));
         Notifier::start(service.clone(), leadership.clone());
         tokio::task::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
         Ok(Node {

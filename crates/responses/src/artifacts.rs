@@ -20,6 +20,10 @@ pub struct Artifact {
     /// The position of the item in the step's matrix, from 0; null without a matrix.
     #[schema(required = true)]
     pub item: Option<u32>,
+    /// The values of that item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub matrix: Option<serde_json::Value>,
     /// Its path below the program's working directory.
     #[schema(example = "dist/app.tar.gz")]
     pub path: String,
@@ -44,6 +48,7 @@ impl From<&ArtifactView> for Artifact {
             latest: view.is_latest,
             step: view.step.as_deref().map(str::to_owned),
             item: view.item,
+            matrix: view.matrix.as_ref().and_then(|item| serde_json::from_str(item).ok()),
             path: view.artifact.path.to_string(),
             bytes: view.artifact.bytes,
             sha256: view.artifact.sha256.to_string(),

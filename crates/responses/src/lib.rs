@@ -32,6 +32,7 @@ pub mod tasks;
 pub mod tenant_files;
 pub mod tenants;
 pub mod test_results;
+pub mod test_trend;
 #[cfg(test)]
 mod tests;
 pub mod timers;

@@ -56,6 +56,9 @@ pub struct TestCounts {
 pub struct TestCase {
     /// `classname::name` from the report.
     pub name: String,
+    /// Its name after those of its suites, which identifies it in its step and matrix item.
+    #[serde(default)]
+    pub full_name: String,
     /// Its status after all attempts.
     #[schema(value_type = TestStatus)]
     pub status: OpenEnum<TestStatus>,
@@ -109,9 +112,12 @@ pub struct FlakyTests {
 pub struct FlakyTest {
     /// `classname::name` from the report.
     pub name: String,
+    /// Its name after those of its suites, which identifies it in its step and matrix item.
+    #[serde(default)]
+    pub full_name: String,
     /// The number of executions, steps and matrix items that ran it.
     pub results: usize,
-    /// How often it failed and then passed.
+    /// How often it failed and then passed: on a retry, or in a later run if it keeps changing.
     pub flaky: usize,
     /// How often it failed in the end.
     pub failed: usize,
@@ -148,6 +154,7 @@ impl From<MergedCase> for TestCase {
         let source = &case.source;
         Self {
             name: case.name,
+            full_name: case.full_name,
             status: TestStatus::from(case.status).into(),
             attempts: case.attempts,
             duration_ms: case.duration_ms,
@@ -181,6 +188,7 @@ impl From<test_results::FlakyCase> for FlakyTest {
     fn from(case: test_results::FlakyCase) -> Self {
         Self {
             name: case.name,
+            full_name: case.full_name,
             results: case.results,
             flaky: case.flaky,
             failed: case.failed,

@@ -313,7 +313,7 @@ impl StartInputs {
             files: Arc::new(self.files.open()),
             log_runtime: None,
             surroundings: NodeEnvironment {
-                artifacts: None,
+                artifacts: Some(Arc::new(super::test_results::DerivedArtifacts)),
                 room: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), self.clock.clone(), None),
                 clock: self.clock,
                 entropy,

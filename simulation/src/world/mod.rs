@@ -29,6 +29,7 @@ mod quorum;
 pub(crate) mod shards;
 mod storage;
 mod target;
+mod test_results;
 mod timer_clients;
 mod watch;
 mod workflow_clients;

@@ -173,6 +173,8 @@ impl Executor for TargetExecutor {
         let Behaviour { takes_ms, fails_per_mille } = Behaviour::of(&order.action);
         let (fails, stops) = context.draw(|rng| (rng.per_mille(fails_per_mille), rng.below(STOPS_WITHIN_MS)));
         let result = crate::workflows::result_of(&order.action, order.execution);
+        let artifacts =
+            result.as_ref().map(|_| super::test_results::artifacts(order.execution, order.fencing_token));
         Box::pin(async move {
             output.write(OutputChunk {
                 at: context.wall(),
@@ -200,7 +202,7 @@ impl Executor for TargetExecutor {
                     }
                 }
             };
-            end.into()
+            Finished { artifacts: artifacts.unwrap_or_default(), ..end.into() }
         })
     }
 }

@@ -180,6 +180,12 @@ impl Target {
             let Some((status, headers)) = response else { return };
             self.lock().calls[index].status = Some(status);
             let body = match status {
+                _ if path == "/report" => {
+                    let failure = if earlier == 0 { "<failure/>" } else { "" };
+                    format!(
+                        "<testsuite><testcase name='a'>{failure}</testcase><testcase name='b'/></testsuite>"
+                    )
+                }
                 422 => r#"{"passed":["a"],"failed_items":["b",{"case":3}]}"#.to_owned(),
                 _ => format!("{{\"calls\":{}}}", earlier + 1),
             };

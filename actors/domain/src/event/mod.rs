@@ -539,4 +539,13 @@ pub enum Event {
     Timer(crate::timer::TimerEvent, Since<21>),
     /// A move or import of a tenant progressed.
     Shard(Box<crate::shard::ShardEvent>, Since<22>),
+    /// The test results of a run, or a part of them, were added to its task's history.
+    TestResultsRecorded {
+        /// The part.
+        part: Box<crate::test_history::TestRecordPart>,
+        /// The sequence of the task's previous part; 0 for the first.
+        previous: u64,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }

@@ -71,6 +71,7 @@ impl Event {
             Self::Deadline(event) => event.name(),
             Self::Monitor(event) => event.name(),
             Self::Workflow(event, _) => event.name(),
+            Self::TestResultsRecorded { .. } => "TestResultsRecorded",
         }
     }
 
@@ -112,6 +113,7 @@ impl Event {
             Self::Workflow(event, _) => Some(event.task()),
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
+            Self::TestResultsRecorded { part, .. } => Some(part.task),
             _ => None,
         }
     }
@@ -183,6 +185,21 @@ impl Event {
                 binding.as_ref()?.timer.as_ref()
             }
             _ => None,
+        }
+    }
+
+    /// Whether the event ends an attempt that has kept test results.
+    #[must_use]
+    pub fn has_test_results(&self) -> bool {
+        match self {
+            Self::TaskRetry { ended, .. }
+            | Self::TaskCompleted { ended, .. }
+            | Self::TaskFailed { ended, .. }
+            | Self::TaskTimedOut { ended: Some(ended), .. }
+            | Self::TaskCancelled { ended: Some(ended), .. } => {
+                crate::test_history::has_results(&ended.artifacts)
+            }
+            _ => false,
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::identifier::NodeId;
 use crate::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
 use crate::record::Hash;
 
@@ -31,13 +32,24 @@ pub struct Artifact {
     /// Its target, if it is a symbolic link; see [`link_destination`]. A link has no content.
     #[serde(with = "Since::<23>")]
     pub link: Option<Arc<str>>,
+    /// On the first file that a worker or target has delivered: the node that received them all.
+    #[serde(with = "Since::<23>")]
+    pub stored_on: Option<NodeId>,
 }
 
 impl Artifact {
     /// A file that is neither executable nor a test report.
     #[must_use]
     pub fn new(path: &str, bytes: u64, sha256: Hash) -> Self {
-        Self { path: path.into(), bytes, sha256, executable: false, junit: false, link: None }
+        Self {
+            path: path.into(),
+            bytes,
+            sha256,
+            executable: false,
+            junit: false,
+            link: None,
+            stored_on: None,
+        }
     }
 
     /// A symbolic link.

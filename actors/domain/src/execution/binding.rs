@@ -48,6 +48,9 @@ pub struct Binding {
     /// For a step that calls a task: the execution that it waits for.
     #[serde(with = "Since::<23>")]
     pub callee: Option<Box<ExecutionId>>,
+    /// For a step that repeats only what failed in an earlier round: the retry items of its first attempt.
+    #[serde(with = "Since::<23>")]
+    pub retry_items: Option<Sealed>,
 }
 
 /// The step that waits for a called execution.

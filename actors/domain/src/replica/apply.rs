@@ -406,7 +406,14 @@ impl<'a> ApplyContext<'a> {
             Request::Lease { queue, worker, most, lease, wait } => {
                 self.lease(queue, &Holder::Outside { worker: worker.clone(), lease: *lease }, *most, *wait)
             }
-            Request::CompleteAttempt { execution: id, token, outcome } => self.complete(*id, *token, outcome),
+            Request::CompleteAttempt { execution: id, token, outcome } => {
+                self.complete(*id, *token, outcome, &[])
+            }
+            Request::CompleteWithArtifacts(delivery, _) => {
+                let (id, token, outcome, artifacts) = &**delivery;
+                self.complete(*id, *token, outcome, artifacts)
+            }
+            Request::RecordTests(part, _) => self.record_tests(part),
             Request::CompleteAttempts(completions, _) => self.complete_all(completions),
             Request::ReportProgress { execution, token, percent, message, of_node } => {
                 self.progress(*execution, *token, *of_node, *percent, message.clone())

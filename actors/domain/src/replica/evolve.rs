@@ -42,6 +42,7 @@ impl Replica {
         }
         self.logged = self.logged.max(header.at);
         self.follow_deadlines(record);
+        self.evolve_test_history(record);
         self.evolve_monitors(record);
         self.evolve_workflows(record);
         match &record.event {
@@ -103,7 +104,7 @@ impl Replica {
             | Event::TaskLost { .. }
             | Event::TaskReopened { .. } => self.evolve_execution(record),
             // Applied above.
-            Event::Monitor(_) | Event::Workflow(..) => {}
+            Event::Monitor(_) | Event::Workflow(..) | Event::TestResultsRecorded { .. } => {}
             // Informational only; no decision depends on these.
             Event::TaskProgress { .. } | Event::TaskResultRefused { .. } => {}
         }

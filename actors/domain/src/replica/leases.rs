@@ -14,6 +14,7 @@ use crate::agent::AgentEvent;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult, ExecutionClaim, LeaseEnd};
 use crate::event::{Event, PlacementEvent, RequeueCause};
+use crate::execution::artifact::Artifact;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{Execution, Grant, Holder, Stage};
 use crate::identifier::{ExecutionId, TenantId};
@@ -179,9 +180,10 @@ impl ApplyContext<'_> {
         id: ExecutionId,
         token: u64,
         outcome: &AttemptOutcome,
+        artifacts: &[Artifact],
     ) -> Result<Accepted, Rejection> {
         let (open, grant) = self.held(id, token, false)?;
-        self.end_attempt(&open, &grant, outcome.clone());
+        self.end_attempt(&open, &grant, outcome.clone(), artifacts);
         let is_queued = self.replica.executions.get(&id).is_some_and(|open| open.stage == Stage::Queued);
         if *outcome == AttemptOutcome::NotStarted && is_queued && self.replica.format >= BACKLOG_SINCE {
             // The same worker would lease it again at once.
@@ -203,7 +205,7 @@ impl ApplyContext<'_> {
             // The proposer repeats the others singly, which records their refusal.
             let grant = self.replica.executions.get(id).and_then(|open| open.grant());
             if grant.is_some_and(|grant| grant.token == *token && grant.is_leased())
-                && self.complete(*id, *token, outcome).is_ok()
+                && self.complete(*id, *token, outcome, &[]).is_ok()
             {
                 completed.push((*id, *token));
             }
@@ -222,7 +224,7 @@ impl ApplyContext<'_> {
                 continue;
             }
             if end.timed_out {
-                self.end_attempt(&open, &grant, AttemptOutcome::TimedOut);
+                self.end_attempt(&open, &grant, AttemptOutcome::TimedOut, &[]);
             } else {
                 let cause = RequeueCause::LeaseExpired { token: grant.token };
                 self.record(open.tenant, execution_rules::revoked(&open, cause));
@@ -232,7 +234,13 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    fn end_attempt(&mut self, open: &Execution, grant: &Grant, outcome: AttemptOutcome) {
+    fn end_attempt(
+        &mut self,
+        open: &Execution,
+        grant: &Grant,
+        outcome: AttemptOutcome,
+        artifacts: &[Artifact],
+    ) {
         let result = AttemptResult {
             execution: open.id,
             tenant: open.tenant,
@@ -241,7 +249,7 @@ impl ApplyContext<'_> {
             finished_at: self.at,
             outcome,
             usage: None,
-            artifacts: Vec::new(),
+            artifacts: artifacts.to_vec(),
         };
         self.conclude(open, execution_rules::report(open, &result, self.at));
         self.continue_after(open);

@@ -70,6 +70,7 @@ pub mod snapshot;
 mod snapshot_parts;
 mod tasks;
 mod tenants;
+mod test_histories;
 mod timers;
 pub mod unattended;
 mod users;

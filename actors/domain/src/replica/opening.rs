@@ -92,7 +92,7 @@ impl Replica {
             failures: 0,
             losses: 0,
             cancelling: None,
-            retry_items: None,
+            retry_items: binding.as_ref().and_then(|binding| binding.retry_items.clone()),
             cause: None,
             requested_by: whole.as_ref().map_or(actor, |whole| whole.requested_by.clone()),
             binding: binding.as_ref().map(Binding::without_large_item),

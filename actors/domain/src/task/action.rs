@@ -79,6 +79,9 @@ pub struct HttpAction {
     pub body: Option<String>,
     /// How the attempt completes.
     pub completion: Completion,
+    /// Whether the target delivers a `JUnit` XML report: as its response, or with its callback.
+    #[serde(with = "Since::<23>")]
+    pub junit: bool,
 }
 
 /// How an attempt of an HTTP action completes.
@@ -127,6 +130,16 @@ pub struct ProcessAction {
 }
 
 impl Action {
+    /// The pattern of the test reports of a program or container.
+    #[must_use]
+    pub fn junit(&self) -> Option<&str> {
+        match self {
+            Self::Process(process) => process.junit.as_deref(),
+            Self::Container(container, _) => container.junit.as_deref(),
+            _ => None,
+        }
+    }
+
     /// The time between SIGTERM and SIGKILL that a program or container asks for.
     #[must_use]
     pub fn kill_grace(&self) -> Option<Span> {
@@ -180,6 +193,9 @@ pub struct ContainerAction {
     /// Glob patterns, relative to `ESCAPEMENT_OUTPUT_DIR`, of the files to keep when the container ends.
     #[serde(with = "Since::<23>")]
     pub artifacts: Vec<String>,
+    /// A glob pattern, relative to the same directory, of its `JUnit` XML reports.
+    #[serde(with = "Since::<23>")]
+    pub junit: Option<String>,
 }
 
 /// A path of the host inside a container.

@@ -140,7 +140,8 @@ impl Sealed {
     }
 
     /// Bytes of the body.
-    pub(crate) fn size(&self) -> usize {
+    #[must_use]
+    pub fn size(&self) -> usize {
         self.place.len()
     }
 

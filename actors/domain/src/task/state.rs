@@ -89,6 +89,9 @@ pub struct Activity {
     /// The number of its latest run; 0 before the first.
     #[serde(with = "Since::<23>")]
     pub last_number: u64,
+    /// The history of its test results, once an attempt has kept any.
+    #[serde(with = "Since::<23>")]
+    pub tests: Option<Box<crate::test_history::TestHistoryHead>>,
 }
 
 /// The duration and reason of a task's pause.
@@ -116,6 +119,7 @@ impl Sparse for Activity {
         lent: None,
         moved_by: SparseBox::NONE,
         last_number: 0,
+        tests: None,
     };
 
     fn is_none(&self) -> bool {

@@ -43,6 +43,12 @@ pub enum MatrixError {
 }
 
 impl Matrix {
+    /// The digest of its axes and values.
+    #[must_use]
+    pub fn digest(&self) -> crate::record::Hash {
+        crate::record::Hash::of(&crate::codec::encode(self))
+    }
+
     /// Reads the axes, taking the lists that they refer to from a run's values.
     ///
     /// # Errors

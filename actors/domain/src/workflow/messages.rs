@@ -111,6 +111,12 @@ pub struct KeptStep {
     /// The executions that it called and that did not succeed, by item, or at 0 without a matrix. A retry continues them.
     #[serde(with = "Since::<23>")]
     pub calls: Vec<(u32, Reopening)>,
+    /// The retry items with which its executions start again, by item, or at 0 without a matrix.
+    #[serde(with = "Since::<23>")]
+    pub retry_items: Vec<(u32, Sealed)>,
+    /// With retry items: the digest of its matrix. If a repeated step changes that, all items run whole.
+    #[serde(with = "Since::<23>")]
+    pub matrix: Option<crate::record::Hash>,
 }
 
 /// A fact about a run of a workflow. Its steps have the events of ordinary executions.

@@ -113,6 +113,8 @@ fn a_retried_run_remembers_its_requesters_and_kept_steps_even_if_its_row_was_pru
             results: Vec::new(),
             hosts: Vec::new(),
             calls: Vec::new(),
+            retry_items: Vec::new(),
+            matrix: None,
         }];
         let workflow = RecalledWorkflow { version: 1, definition: None, steps, from: None, requesters };
         let reopening = Reopening {

@@ -21,6 +21,7 @@ use escapement_service::shards::OpaqueCredential;
 use escapement_service::workers::input::lease_token;
 
 use crate::access::Access;
+use crate::handlers::workers::files::lease_token_in;
 use crate::middleware::authentication::is_reserved_tenant;
 use crate::middleware::entry::Shared;
 use crate::pages::token_in;
@@ -81,7 +82,11 @@ pub(super) async fn find(access: Access, request: &HttpRequest, body: &[u8], sha
             Ok(AgentKey::parse(token).and_then(|key| named(&key.tenant, false)))
         }
         (Access::TokenOrLeaseToken(..), None) => {
-            match (execution_in(request), json::parse(body).ok().and_then(lease_token)) {
+            let token = match json::parse(body) {
+                Ok(node) => lease_token(node),
+                Err(_) => lease_token_in(request.headers(), body.to_vec().into()).await,
+            };
+            match (execution_in(request), token) {
                 (Ok(execution), Some(token)) => {
                     owner(OpaqueCredential::Callback(execution, token), shared).await
                 }

@@ -89,8 +89,8 @@ struct Routed<'a> {
     link: &'a HttpShardLink,
     request: HttpRequest,
     payload: Payload,
-    /// The payload, once it is read.
-    body: Option<Bytes>,
+    /// The payload as far as it is read, and the limit up to which that is.
+    body: Option<(Bytes, usize)>,
     /// Whether a try that the handover overtook may have had an effect.
     may_have_applied: bool,
 }
@@ -108,8 +108,9 @@ impl Routed<'_> {
         };
         let mut journey = Journey::of(&request, shared, link)?;
         request.extensions_mut().insert(journey.clone());
+        // An unknown sender gets no more than the usual size.
         let body = if addressee::has_credential_in_body(access, &request) {
-            self.body().await?
+            self.body_up_to(BODY_BYTES_MAX).await?
         } else {
             Bytes::new()
         };
@@ -207,19 +208,27 @@ impl Routed<'_> {
     }
 
     fn local(&mut self) -> ServiceRequest {
-        let payload = self.body.clone().map_or_else(|| Payload::take(&mut self.payload), Payload::from);
+        let payload = self
+            .body
+            .clone()
+            .map_or_else(|| Payload::take(&mut self.payload), |(body, _)| Payload::from(body));
         ServiceRequest::from_parts(self.request.clone(), payload)
     }
 
     /// Reads the body. An oversized one is cut just above the limit, and its handler refuses it.
     async fn body(&mut self) -> Result<Bytes, Problem> {
-        if let Some(body) = &self.body {
-            return Ok(body.clone());
-        }
         let routes = matched(&self.request).into_iter().flat_map(|resource| &resource.routes);
         let bytes_max = routes.map(|route| route.entry.body_bytes_max).max().unwrap_or(BODY_BYTES_MAX);
+        self.body_up_to(bytes_max).await
+    }
+
+    async fn body_up_to(&mut self, bytes_max: usize) -> Result<Bytes, Problem> {
+        let mut body = match &self.body {
+            Some((body, limit)) if body.len() <= *limit || bytes_max <= *limit => return Ok(body.clone()),
+            Some((start, _)) => BytesMut::from(&start[..]),
+            None => BytesMut::new(),
+        };
         let is_ping = is_ping(&self.request);
-        let mut body = BytesMut::new();
         let read = async {
             while body.len() <= bytes_max
                 && let Some(chunk) = self.payload.next().await
@@ -235,7 +244,7 @@ impl Routed<'_> {
         match outcome.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT)) {
             // A ping keeps the end of its body, however long or incomplete that is.
             Err(status) if !is_ping => Err(Problem::of_status(status, &HeaderMap::new())),
-            _ => Ok(self.body.insert(body.freeze()).clone()),
+            _ => Ok(self.body.insert((body.freeze(), bytes_max)).0.clone()),
         }
     }
 }

@@ -21,6 +21,7 @@ use escapement_domain::execution::artifact::{is_path, link_destination};
 use escapement_domain::record::Hash;
 use escapement_responses::List;
 use escapement_responses::artifacts::Artifact;
+use escapement_responses::workflows::steps::item_label;
 use sha2::{Digest as _, Sha256};
 
 use super::execution::ExecutionName;
@@ -109,16 +110,22 @@ fn table(artifacts: &[Artifact], listed: &ExecutionName) -> String {
     if artifacts.is_empty() {
         return "no artifacts\n".into();
     }
-    let mut table =
-        Table::new(["PATH", ">BYTES", ">ATTEMPT", "SHA-256"]).narrowing(&[Narrow::Hide("SHA-256")]);
+    let has_items = artifacts.iter().any(|artifact| artifact.matrix.is_some());
+    let headers = ["PATH", ">BYTES", ">ATTEMPT", "SHA-256"].into_iter().chain(has_items.then_some("ITEM"));
+    let mut table = Table::new(headers).narrowing(&[Narrow::Hide("SHA-256")]);
     for artifact in artifacts {
         let target = artifact.link.as_ref().map(|target| format!(" -> {target}")).unwrap_or_default();
-        table.row([
-            listed_path(artifact, listed) + &target,
-            artifact.bytes.to_string(),
-            artifact.attempt.to_string(),
-            artifact.sha256.chars().take(DIGEST_DIGITS).collect(),
-        ]);
+        let item = artifact.matrix.as_ref().map(|item| item_label(&item.to_string()));
+        table.row(
+            [
+                listed_path(artifact, listed) + &target,
+                artifact.bytes.to_string(),
+                artifact.attempt.to_string(),
+                artifact.sha256.chars().take(DIGEST_DIGITS).collect(),
+            ]
+            .into_iter()
+            .chain(has_items.then(|| item.unwrap_or_default())),
+        );
     }
     table.to_string()
 }

@@ -14,7 +14,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::arguments::completion::task_names;
 use crate::executions::causes::causes_of;
@@ -28,6 +28,7 @@ const EXAMPLES: &str = "Examples:
   escapement run show ID --step test --status failed    the failed items of a matrix
   escapement run retry ID                 resume from the failed steps; successful steps do not run again
   escapement run retry ID --from deploy   repeat a step of a workflow, and those that follow it
+  escapement run retry ID --failed-cases  repeat only the test cases that failed
   escapement run cancel ID                cancel unfinished steps and start no more, except `always` and `finally` steps
   escapement execution list --run ID
 
@@ -53,6 +54,9 @@ pub(crate) enum RunCommand {
         /// Repeat this step of a workflow and those that follow it, even if they succeeded
         #[arg(long, value_name = "STEP")]
         from: Option<String>,
+        /// Repeat only the test cases that failed, in only the steps and matrix items in which they failed
+        #[arg(long)]
+        failed_cases: bool,
         /// Wait until the run ends, and exit with 0 only if it succeeded
         #[arg(long)]
         wait: bool,
@@ -107,18 +111,18 @@ impl RunName {
     async fn send_action(
         &self,
         action: &str,
-        from: Option<&str>,
+        body: Option<Value>,
         outcome: &str,
         client: &Client,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
-        let request = action_request(&self.id.find(client).await?.to_string(), action, from)?;
+        let request = action_request(&self.id.find(client).await?.to_string(), action, body)?;
         screen.confirmation(&client.execute(&request).await?, &format!("run {} {outcome}", self.id))
     }
 
     async fn retry_and_wait(
         &self,
-        from: Option<&str>,
+        body: Option<Value>,
         follow: bool,
         client: &Client,
         screen: &mut Screen<'_>,
@@ -126,7 +130,7 @@ impl RunName {
         let id = self.id.find(client).await?;
         let own = Request::get(["api", "executions", &id.to_string()]);
         let before: Execution = client.fetch(&own).await?;
-        let mut run: Run = client.fetch(&action_request(&id.to_string(), "retry", from)?).await?;
+        let mut run: Run = client.fetch(&action_request(&id.to_string(), "retry", body)?).await?;
         if run.steps.iter().filter(|step| step.name.is_none()).count() <= 1 {
             let logs = follow.then(|| LogsOptions::following(id).of_attempt(before.attempt + 1));
             return wait_for(client.execute(&own).await?, logs, client, screen).await;
@@ -153,10 +157,10 @@ impl RunName {
     }
 }
 
-fn action_request(run: &str, action: &str, from: Option<&str>) -> Result<Request, Failure> {
+fn action_request(run: &str, action: &str, body: Option<Value>) -> Result<Request, Failure> {
     let request = Request::post(["api", "runs", run, action]).with_fresh_key()?;
-    match from {
-        Some(step) => request.json(&json!({ "from": step })),
+    match body {
+        Some(body) => request.json(&body),
         None => Ok(request),
     }
 }
@@ -184,11 +188,15 @@ impl RunCommand {
         match self {
             Self::Show(options) => options.run(client, screen).await,
             Self::Cancel(run) => run.send_action("cancel", None, "is being cancelled", client, screen).await,
-            Self::Retry { run, from, wait, follow } if wait || follow => {
-                run.retry_and_wait(from.as_deref(), follow, client, screen).await
-            }
-            Self::Retry { run, from, .. } => {
-                run.send_action("retry", from.as_deref(), "is being retried", client, screen).await
+            Self::Retry { run, from, failed_cases, wait, follow } => {
+                let body = match from {
+                    from if failed_cases => Some(json!({ "from": from, "failed_cases": true })),
+                    from => from.map(|step| json!({ "from": step })),
+                };
+                if wait || follow {
+                    return run.retry_and_wait(body, follow, client, screen).await;
+                }
+                run.send_action("retry", body, "is being retried", client, screen).await
             }
         }
     }

@@ -12,6 +12,8 @@ use crate::{approvals, artifacts, hosts, incidents, test_results, timers, workfl
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/tests", test_results::of_task, session_on_tasks(Read)),
     page!(GET "/executions/{id}/tests", test_results::of_execution, session_on_tasks(Read)),
+    page!(GET "/executions/{id}/tests/export", test_results::export, session_on_tasks(Read)),
+    page!(POST "/executions/{id}/tests/retry", test_results::retry, session_on_tasks(OperateTasks)),
     page!(GET "/executions/{id}/artifacts", artifacts::list, session_on_tasks(Read)),
     page!(GET "/executions/{id}/artifacts/content", artifacts::download, session_on_tasks(Read)),
     page!(POST "/executions/{id}/steps/{step}/retry", workflow_run::retry::retry_from, session_on_tasks(OperateTasks)),

@@ -32,6 +32,7 @@ impl Field {
     pub(super) fn name(&self, prefix: &str) -> String {
         let name = match self.path {
             "action.shell" => "work",
+            "action.junit" if self.kinds == "http" => "action.has_report",
             "trigger.expression" => "when",
             "trigger.timezone" => "timezone",
             "retry.max_attempts" => "attempts",
@@ -174,7 +175,8 @@ const ACTION_OPTIONS: &[Field] = &[
     field("action.user", Text, "Run as user", "").of(PROCESSES),
     field("action.stdin", Script, "Standard input", "").of(PROCESSES),
     field("action.artifacts", Lines, "Artifacts", "Files to keep, one glob pattern per line").of(PROGRAMS),
-    field("action.junit", Text, "JUnit reports", "A path or glob pattern").of(PROCESSES),
+    field("action.junit", Text, "JUnit reports", "A path or glob pattern").of(PROGRAMS),
+    field("action.junit", Flag, "The target delivers a JUnit report", "").of("http"),
     field("action.entrypoint", Lines, "Entry point", "One argument per line").of("container"),
     field("action.mounts", Yaml, "Mounts", "`- {source: /a, target: /b, read_only: true}`").of("container"),
     field("action.pull", Choice("missing always never"), "Pull policy", "").of("container"),

@@ -14,13 +14,13 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json::ValidationError;
 use escapement_service::ServiceError;
+use escapement_service::executions::causes::error_of;
 
 use super::can_start;
 use super::list::ROWS;
 use crate::confirm::Confirmation;
 use crate::formatting::counted;
 use crate::frame::{Frame, Page, Visitor, see_other};
-use crate::now::why;
 
 type Fields = Form<Vec<(String, String)>>;
 
@@ -162,7 +162,7 @@ async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Prob
         }
         Action::Run => match tasks.run_task(caller, id).await {
             Ok(row) if row.status == Status::Skipped => {
-                return Err(invalid("task", format!("skipped: {}", why(&row))));
+                return Err(invalid("task", format!("skipped: {}", error_of(&row))));
             }
             Err(ServiceError::Invalid { .. }) => {
                 return Err(invalid("task", "it needs parameters: run it from its page"));

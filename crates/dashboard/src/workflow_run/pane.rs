@@ -132,7 +132,7 @@ impl FailedCases {
         let cases = failed
             .clone()
             .take(CASES_MAX)
-            .map(|case| (excerpt(case.name.clone()), excerpt(first_line(&case.message))));
+            .map(|case| (excerpt(case.full_name.clone()), excerpt(first_line(&case.message))));
         Some(Self { failed: failed.count(), total: all.len(), cases: cases.collect() })
     }
 }

@@ -5,6 +5,7 @@ use escapement_api::request::Parameters;
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::Span;
 use escapement_responses::workflows::steps::host_reason;
+use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::approvals::RecordedDecision;
 use escapement_service::workflows::steps::WorkflowStep;
@@ -13,7 +14,6 @@ use super::Run;
 use super::timeline::{Bar, TimeAxis};
 use crate::formatting::{StatusIcon, counted, counted_status, format_duration};
 use crate::frame::encoded;
-use crate::now::why;
 use crate::paging::excerpt;
 use crate::runs::item_name;
 
@@ -162,7 +162,7 @@ pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
             format!("{} % {}", progress.percent, progress.message)
         }
         _ if !row.status.is_final() => waits().unwrap_or_default(),
-        _ if row.status != Status::Succeeded => why(row),
+        _ if row.status != Status::Succeeded => error_of(row),
         _ if row.attempt > 1 => format!("Succeeded in attempt {}.", row.attempt),
         _ => waited
             .filter(|it| *it >= WAIT_MIN)

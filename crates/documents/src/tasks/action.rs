@@ -52,6 +52,9 @@ pub(crate) enum Action {
         #[serde(default)]
         #[schema(example = "1m")]
         heartbeat_timeout: Option<String>,
+        /// Whether the target delivers a `JUnit` XML report: as its response, or with its callback. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        junit: bool,
     },
     /// Runs a program on a node that allows it.
     Process {
@@ -140,6 +143,9 @@ pub(crate) enum Action {
         /// Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         artifacts: Vec<String>,
+        /// The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        junit: Option<String>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kill_grace: Option<String>,
@@ -182,6 +188,7 @@ impl From<domain::Action> for Action {
                 url: http.url,
                 headers: http.headers,
                 body: json(http.body),
+                junit: http.junit,
                 completion: match http.completion {
                     domain::Completion::Response => Completion::Response,
                     domain::Completion::Callback { .. } => Completion::Callback,
@@ -225,6 +232,7 @@ impl From<domain::Action> for Action {
                 limits: container.limits.into(),
                 pull: container.pull.into(),
                 artifacts: container.artifacts,
+                junit: container.junit,
                 kill_grace: container.kill_grace.map(|grace| grace.to_string()),
             },
         }

@@ -75,6 +75,7 @@ pub(super) fn read(
     let pull = fields.read("pull", errors, |field, errors| field.choice(&pulls, errors));
     let kill_grace = fields.read("kill_grace", errors, super::program::kill_grace);
     let artifacts = fields.read("artifacts", errors, super::program::patterns);
+    let junit = fields.read("junit", errors, super::program::pattern);
     Some(ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
@@ -85,6 +86,7 @@ pub(super) fn read(
         pull: pull.unwrap_or_default(),
         kill_grace,
         artifacts: artifacts.unwrap_or_default(),
+        junit,
     })
 }
 

@@ -47,12 +47,14 @@ pub(super) fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Op
     let headers = fields.read("headers", errors, headers);
     let body = fields.take("body").map(|field| field.node.compact());
     let completion = completion(fields, errors);
+    let junit = fields.read("junit", errors, Field::boolean).unwrap_or(false);
     Some(HttpAction {
         method: method.unwrap_or("POST").into(),
         url: url?,
         headers: headers.unwrap_or_default(),
         body,
         completion,
+        junit,
     })
 }
 

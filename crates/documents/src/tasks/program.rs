@@ -113,7 +113,7 @@ pub(super) fn patterns(field: &Field<'_>, errors: &mut ValidationErrors) -> Opti
 }
 
 /// Reads a glob pattern of files below the working directory.
-fn pattern(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
+pub(super) fn pattern(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let pattern = field.text(1..=ARTIFACT_PATH_BYTES_MAX, no_nul, " without NUL", errors)?;
     match ArtifactPattern::new(&pattern) {
         Ok(_) => Some(pattern),

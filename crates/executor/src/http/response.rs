@@ -64,6 +64,11 @@ impl Body {
         Ok(Self { text, length, result_bytes_max })
     }
 
+    /// Stands for a body of this length that is stored elsewhere.
+    pub(super) fn omitted(length: u64, result_bytes_max: usize) -> Self {
+        Self { text: BodyPrefix { bytes: Vec::new(), is_whole: true }, length, result_bytes_max }
+    }
+
     /// The body's length on the wire.
     pub(super) fn length(&self) -> u64 {
         self.length
@@ -103,7 +108,7 @@ impl Body {
 }
 
 /// Whether only the closing of the connection marks the end of the body (RFC 9112, 6.3).
-fn ends_at_close(head: &Parts) -> bool {
+pub(super) fn ends_at_close(head: &Parts) -> bool {
     if head.version >= Version::HTTP_2 {
         return false;
     }
@@ -113,7 +118,7 @@ fn ends_at_close(head: &Parts) -> bool {
     }
 }
 
-fn is_unexpected_eof(error: &hyper::Error) -> bool {
+pub(super) fn is_unexpected_eof(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
     cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
 }

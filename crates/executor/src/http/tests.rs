@@ -64,6 +64,7 @@ fn respond(status: &str, body: &str) -> String {
 
 fn post(url: &str) -> HttpAction {
     HttpAction {
+        junit: false,
         method: "POST".into(),
         url: url.into(),
         headers: BTreeMap::new(),

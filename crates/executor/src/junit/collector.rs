@@ -9,7 +9,8 @@ use std::io::Read;
 use sha2::{Digest as _, Sha256};
 
 use super::results::{AttemptResults, CaseResult, CaseStatus};
-use super::xml::{self, Entry, TEXT_BYTES_MAX};
+use super::suites::Runner;
+use super::xml::{self, Entry, SUITE_CASE, TEXT_BYTES_MAX};
 use crate::mask::{Ending, Mask};
 
 /// Bytes of a case's name.
@@ -30,7 +31,14 @@ const PROBLEM_BYTES_MAX: usize = 500;
 /// The results of an attempt while its reports are read.
 pub(super) struct Collector {
     mask: Mask,
+    /// By full name.
     cases: BTreeMap<String, Case>,
+    /// For a full name that several cases have: the number after that of the last.
+    numbers: BTreeMap<String, usize>,
+    /// The number of the current report.
+    report: usize,
+    reruns: usize,
+    warnings: Vec<String>,
     case_bytes: usize,
     message_bytes: usize,
     omitted_cases: usize,
@@ -38,9 +46,12 @@ pub(super) struct Collector {
     omitted_problems: usize,
 }
 
-/// All entries with one name.
+/// An entry, with those of its reruns.
 #[derive(Default)]
 struct Case {
+    /// Its name, unless that is its full name.
+    name: Option<String>,
+    report: usize,
     has_failed: bool,
     has_passed: bool,
     was_flaky: bool,
@@ -53,6 +64,10 @@ impl Collector {
         Self {
             mask,
             cases: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            report: 0,
+            reruns: 0,
+            warnings: Vec::new(),
             case_bytes: 0,
             message_bytes: 0,
             omitted_cases: 0,
@@ -63,8 +78,14 @@ impl Collector {
 
     /// Adds the cases of a report, as far as it is readable.
     pub(super) fn read(&mut self, path: &str, file: impl Read) {
-        if let Err(error) = xml::read(file, &mut |entry| self.add(entry)) {
-            self.add_problem(format!("cannot read {path}: {error}"));
+        self.report += 1;
+        match xml::read(file, &mut |entry| self.add(entry)) {
+            Err(error) => self.add_problem(format!("cannot read {path}: {error}")),
+            Ok(Some(mismatch)) if self.warnings.len() < PROBLEMS_MAX => {
+                self.warnings
+                    .push(truncated(&self.mask.text(format!("{path}: {mismatch}")), PROBLEM_BYTES_MAX));
+            }
+            Ok(_) => {}
         }
     }
 
@@ -77,19 +98,46 @@ impl Collector {
         }
     }
 
+    /// The key of an entry's case. It is that of an earlier entry only if the runner has repeated the case.
+    fn key_of(&mut self, entry: &Entry) -> String {
+        let full_name = bounded_name(self.mask.text(entry.full_name.clone()));
+        let Some(first) = self.cases.get(&full_name) else { return full_name };
+        let is_rerun = match entry.runner {
+            Runner::UniqueNames => first.has_failed || first.report == self.report,
+            Runner::Gradle => first.has_failed && !first.has_passed,
+            // pytest under another suite name, which reports a failed teardown as a second entry.
+            Runner::Other => first.report == self.report && entry.summary.starts_with("failed on teardown"),
+        };
+        if is_rerun {
+            self.reruns += usize::from(!entry.name.ends_with(SUITE_CASE));
+            return full_name;
+        }
+        let number = self.numbers.entry(full_name.clone()).or_insert(2);
+        loop {
+            let key = format!("{full_name} ({number})");
+            *number += 1;
+            if !self.cases.contains_key(&key) {
+                return key;
+            }
+        }
+    }
+
     fn add(&mut self, entry: Entry) {
-        let Entry { name, status, duration_ms, summary, text } = entry;
-        let name = bounded_name(self.mask.text(name));
-        let is_failure = matches!(status, CaseStatus::Failed | CaseStatus::Flaky);
-        if !self.cases.contains_key(&name) {
-            let bytes = self.case_bytes + name.len() + CASE_OVERHEAD_BYTES;
+        let key = self.key_of(&entry);
+        let Entry { name, status, duration_ms, summary, text, .. } = entry;
+        let name = Some(bounded_name(self.mask.text(name))).filter(|name| *name != key);
+        let is_failure = status.has_failed();
+        if !self.cases.contains_key(&key) {
+            let bytes =
+                self.case_bytes + key.len() + name.as_ref().map_or(0, String::len) + CASE_OVERHEAD_BYTES;
             if bytes + if is_failure { 0 } else { FAILURES_RESERVE_BYTES } > CASES_BYTES_MAX {
                 self.omitted_cases += 1;
                 return;
             }
             self.case_bytes = bytes;
         }
-        let case = self.cases.entry(name).or_default();
+        let case =
+            self.cases.entry(key).or_insert_with(|| Case { name, report: self.report, ..Case::default() });
         let is_first_cause = status != CaseStatus::Passed && !case.has_failed && !case.was_flaky;
         // Thousands of skipped cases must not use up the space for the messages of failures.
         if is_first_cause && self.message_bytes < MESSAGES_BYTES_MAX / if is_failure { 1 } else { 4 } {
@@ -110,10 +158,15 @@ impl Collector {
             let (stored, omitted) = (self.cases.len(), self.omitted_cases);
             self.problems.push(format!("too many test cases: {stored} are stored, and {omitted} are not"));
         }
-        let result = |(name, case): (String, Case)| {
+        if self.reruns > 0 {
+            let (cases, entries) = (self.cases.len(), self.cases.len() + self.reruns);
+            self.warnings.push(format!(
+                "{entries} entries count as {cases} test cases: reruns and failed teardowns repeat a case"
+            ));
+        }
+        let result = |(key, case): (String, Case)| {
             let status = match (case.has_failed, case.has_passed) {
-                // The name is that of a test which the runner repeated (gotestsum), or of two tests (Jest).
-                // Only the exit code tells them apart.
+                // The runner has repeated it, and its exit code says whether the failure counts.
                 (true, true) if has_program_succeeded => CaseStatus::Flaky,
                 (true, _) => CaseStatus::Failed,
                 (false, true) if case.was_flaky => CaseStatus::Flaky,
@@ -121,9 +174,17 @@ impl Collector {
                 (false, false) => CaseStatus::Skipped,
             };
             let message = case.message.filter(|_| status != CaseStatus::Passed);
-            CaseResult { name, status, duration_ms: case.duration_ms, message }
+            let (name, full_name) = match case.name {
+                Some(name) => (name, Some(key)),
+                None => (key, None),
+            };
+            CaseResult { name, full_name, status, duration_ms: case.duration_ms, message }
         };
-        AttemptResults { cases: self.cases.into_iter().map(result).collect(), problems: self.problems }
+        AttemptResults {
+            cases: self.cases.into_iter().map(result).collect(),
+            problems: self.problems,
+            warnings: self.warnings,
+        }
     }
 }
 

@@ -31,6 +31,12 @@ impl CaseStatus {
         }
     }
 
+    /// Whether the case failed at least once.
+    #[must_use]
+    pub fn has_failed(self) -> bool {
+        matches!(self, Self::Failed | Self::Flaky)
+    }
+
     /// The status of a case after a later attempt. Some runners report the cases that a retry filters out as
     /// skipped, so a skip never replaces a result.
     #[must_use]
@@ -48,6 +54,9 @@ impl CaseStatus {
 pub struct CaseResult {
     /// `classname::name`, or the name alone if the report has no other class name.
     pub name: String,
+    /// Its identity, unless that is `name`; see [`Self::full_name`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_name: Option<String>,
     /// How it ended.
     pub status: CaseStatus,
     /// Its duration, if the report has one.
@@ -58,13 +67,24 @@ pub struct CaseResult {
     pub message: Option<String>,
 }
 
+impl CaseResult {
+    /// Its name after those of its suites. No other case of the attempt has the same.
+    #[must_use]
+    pub fn full_name(&self) -> &str {
+        self.full_name.as_ref().unwrap_or(&self.name)
+    }
+}
+
 /// The content of all reports of one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptResults {
-    /// The cases, ordered by name.
+    /// The cases, ordered by their full names.
     pub cases: Vec<CaseResult>,
     /// Why the list may be incomplete.
     pub problems: Vec<String>,
+    /// Where the number of cases differs from that which a report declares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Numbers of test cases.
@@ -89,6 +109,16 @@ impl CaseCounts {
             CaseStatus::Passed | CaseStatus::Flaky => self.passed += 1,
         }
         self.flaky += usize::from(status == CaseStatus::Flaky);
+    }
+
+    /// The share of passed cases among those that ran, such as `99.4%`. It is rounded down, so that a failure shows.
+    #[must_use]
+    pub fn pass_rate(self) -> Option<String> {
+        Some(match (self.passed * 10_000).checked_div(self.passed + self.failed)? {
+            10_000 => "100%".into(),
+            share @ 9_990.. => format!("{}.{:02}%", share / 100, share % 100),
+            share => format!("{}.{}%", share / 100, share % 100 / 10),
+        })
     }
 
     /// The number of all cases.

@@ -27,7 +27,7 @@ fn suite(cases: &str) -> String {
 
 fn statuses(results: &AttemptResults) -> Vec<(&str, CaseStatus)> {
     assert_eq!(results.problems, [""; 0]);
-    results.cases.iter().map(|case| (&*case.name, case.status)).collect()
+    results.cases.iter().map(|case| (case.full_name(), case.status)).collect()
 }
 
 fn message(results: &AttemptResults, index: usize) -> &str {
@@ -86,9 +86,10 @@ fn nextest_and_surefire_report_their_own_retries() {
 }
 
 #[test]
-fn a_name_that_failed_and_passed_is_flaky_only_if_the_program_succeeded() {
+fn only_a_runners_own_reruns_are_merged() {
     let go = suite(
-        r#"<testcase classname="a/b" name="TestPay/card"><failure message="Failed" type="">pay_test.go:9: no</failure></testcase>
+        r#"<properties><property name="go.version" value="go1.24"/></properties>
+           <testcase classname="a/b" name="TestPay/card"><failure message="Failed" type="">pay_test.go:9: no</failure></testcase>
            <testcase classname="a/b" name="TestPay/card"></testcase>"#,
     );
     let results = read_masked(go, &[], true);
@@ -98,7 +99,64 @@ fn a_name_that_failed_and_passed_is_flaky_only_if_the_program_succeeded() {
         r#"<testcase classname="cart adds" name="cart adds"><failure>Error: x</failure></testcase>
            <testcase classname="cart adds" name="cart adds"/>"#,
     );
-    assert_eq!(statuses(&read(jest)), [("cart adds", Failed)]);
+    assert_eq!(statuses(&read_masked(jest, &[], true)), [("cart adds", Failed), ("cart adds (2)", Passed)]);
+    let gradle = "<testsuite name='a.B' hostname='h'><testcase classname='a.B' name='x'><failure/></testcase>\
+        <testcase classname='a.B' name='x'/><testcase classname='a.B' name='y'/><testcase classname='a.B' name='y'/></testsuite>";
+    let results = read_masked(gradle, &[], true);
+    assert_eq!(statuses(&results), [("a.B::x", Flaky), ("a.B::y", Passed), ("a.B::y (2)", Passed)]);
+    assert!(matches!(&results.warnings[..], [only] if only.contains("reruns")), "{results:?}");
+}
+
+#[test]
+fn equal_names_in_different_suites_are_different_cases_with_one_retry_item() {
+    let case = |suite, child| {
+        format!(
+            "<testsuite name='{suite}'><testcase classname='test' name='a'>{child}</testcase></testsuite>"
+        )
+    };
+    let report = format!(
+        "<testsuites>{}{}{}</testsuites>",
+        case("in", ""),
+        case("up", "<failure/>"),
+        case("out", "<error/>")
+    );
+    assert_eq!(statuses(&read(&report)), [("in > a", Passed), ("out > a", Failed), ("up > a", Failed)]);
+    let (ended, _) = judge(&report, SUCCEEDED, RetryItems::default());
+    assert_eq!(ended.error, "exit code 0, but 2 of 3 test cases failed: out > a, up > a");
+    assert_eq!(ended.failed_items.as_deref(), Some(r#"["test::a"]"#));
+}
+
+#[test]
+fn cases_that_are_disabled_expected_to_fail_or_unnamed_do_not_fail_a_report() {
+    let results = read(suite(
+        "<testcase name='a' status='disabled'/><testcase name='b' status='notrun'><skipped message='absent'/></testcase>\
+         <testcase name='c'><skipped type='todo'/><failure/></testcase><testcase name='d'><failure/><skipped type='todo'/></testcase>\
+         <testcase classname=' ' name=' '/><testcase name='e' status='run'/>",
+    ));
+    let expected = [
+        ("(unnamed)", Passed),
+        ("a", Skipped),
+        ("b", Skipped),
+        ("c", Skipped),
+        ("d", Skipped),
+        ("e", Passed),
+    ];
+    assert_eq!(statuses(&results), expected);
+    assert_eq!(message(&results, 2), "absent");
+}
+
+#[test]
+fn a_declared_total_that_differs_is_reported_and_fails_nothing() {
+    let nested = "<testsuite name='a' tests='1'><testsuite tests='2'><testcase name='x'/><testcase name='y'/></testsuite></testsuite>";
+    assert_eq!(read(format!("<testsuites tests='2'>{nested}</testsuites>")).warnings, [""; 0]);
+    let (results, mut notes) = (read(format!("<testsuites tests='3'>{nested}</testsuites>")), Vec::new());
+    assert_eq!(
+        verdict::apply(&results, SUCCEEDED, RetryItems::default(), &mut |note| notes.push(note)),
+        SUCCEEDED
+    );
+    assert_eq!(notes[0], "junit: report.xml: the report declares 3 test cases, but lists 2");
+    let hidden = read("<testsuite tests='1' errors='0' failures='1'><testcase name='x'/></testsuite>");
+    assert_eq!(hidden.warnings, ["report.xml: the report declares a failure, but lists none"]);
 }
 
 #[test]
@@ -135,7 +193,6 @@ fn a_broken_report_is_a_problem_that_names_the_file() {
         ("3 passed", "not XML"),
         ("<html/>", "not JUnit XML"),
         ("<testsuite><testcase name='a'></testsuite>", "invalid XML"),
-        ("<testsuite><testcase/></testsuite>", "no name"),
         ("<?xml version='1.0' encoding='EBCDIC'?><testsuite/>", "`EBCDIC` is not supported"),
         (entities, "entities"),
         (&"<testsuite>".repeat(100), "nested"),
@@ -189,7 +246,7 @@ fn failed_cases_fail_the_attempt_and_feed_its_retry() {
     assert_eq!(ended.error, "exit code 0, but 1 of 2 test cases failed: c::a");
     assert_eq!((ended.class, ended.failed_items.as_deref()), (FailureClass::Other, Some(r#"["c::a"]"#)));
 
-    let own = RetryItems { given: None, are_named_by_program: true };
+    let own = RetryItems { given: None, are_named_by_engine: true, ..RetryItems::default() };
     assert_eq!(judge(&report, exited(1), own).0.failed_items, None);
 }
 
@@ -209,20 +266,27 @@ fn incomplete_results_never_narrow_a_retry() {
 fn a_case_that_was_not_repeated_stays_in_the_retry() {
     let report = suite("<testcase name='a'><failure/></testcase><testcase name='b'/>");
     let items = |given| {
-        let given = RetryItems { given: Some(given), are_named_by_program: false };
+        let given = RetryItems { given: Some(given), ..RetryItems::default() };
         judge(&report, exited(1), given).0.failed_items.unwrap_or_default()
     };
     assert_eq!(items(r#"["a","b","c"]"#), r#"["a","c"]"#);
     assert_eq!(items(r#"["another notation"]"#), r#"["a"]"#);
+    let given = RetryItems { given: Some(r#"["a","m","skipped"]"#), ..RetryItems::default() };
+    let report = suite(
+        "<testcase name='a'/><testcase classname='m' name='x'/><testcase name='skipped'><skipped/></testcase>",
+    );
+    let (ended, _) = judge(&report, SUCCEEDED, given);
+    assert_eq!(ended.error, "exit code 0, but failed test cases did not run again: skipped");
+    assert_eq!(ended.failed_items.as_deref(), Some(r#"["skipped"]"#));
 }
 
 #[test]
 fn a_retry_that_runs_no_case_fails_and_keeps_its_items() {
-    let retry = |given| RetryItems { given, are_named_by_program: false };
+    let retry = |given| RetryItems { given, ..RetryItems::default() };
     for report in [suite(""), suite("<testcase name='a'><skipped/></testcase>")] {
         let (ended, _) = judge(&report, SUCCEEDED, retry(Some(r#"["a"]"#)));
         assert_eq!(ended.error, "exit code 0, but the retry ran no test case");
-        assert_eq!(ended.failed_items, None);
+        assert!(ended.failed_items.is_none_or(|items| items == r#"["a"]"#));
     }
     // The last is a retry after a collection error, whose name no later report has.
     for (cases, given) in [("", None), ("", Some("[]")), ("<testcase name='a'/>", Some(r#"["module"]"#))] {
@@ -235,7 +299,7 @@ fn a_failure_outside_any_case_is_a_failed_case_that_does_not_narrow_the_retry() 
     let report = "<testsuites><testsuite name='db'><error message='setup'>refused</error>\
         <testcase name='a'/></testsuite><failure/></testsuites>";
     let results = read(report);
-    assert_eq!(statuses(&results), [("(suite)", Failed), ("a", Passed), ("db::(suite)", Failed)]);
+    assert_eq!(statuses(&results), [("(suite)", Failed), ("db > a", Passed), ("db::(suite)", Failed)]);
     assert_eq!(message(&results, 2), "setup\n\nrefused");
     let (ended, _) = judge(report, SUCCEEDED, RetryItems::default());
     assert_eq!(ended.error, "exit code 0, but 2 of 3 test cases failed: (suite), db::(suite)");
@@ -244,7 +308,7 @@ fn a_failure_outside_any_case_is_a_failed_case_that_does_not_narrow_the_retry() 
 
 #[tokio::test]
 async fn reports_arrive_in_chunks_and_a_broken_one_does_not_hide_the_next() {
-    let mut reader = ReportReader::new("*.xml", RetryItems::default(), Mask::default());
+    let mut reader = ReportReader::new(String::new(), Mask::default());
     let broken = format!("<html>{}</html>", " ".repeat(20_000));
     for (path, report) in [
         ("a.xml", suite("<testcase name='é'/>")),
@@ -253,11 +317,12 @@ async fn reports_arrive_in_chunks_and_a_broken_one_does_not_hide_the_next() {
     ] {
         reader.begin(path).await;
         for chunk in report.as_bytes().chunks(7).chain([&[][..]]) {
-            reader.write(chunk).await;
+            reader.write(chunk.to_vec().into()).await;
         }
     }
     let mut end = SUCCEEDED;
-    let results: AttemptResults = serde_json::from_slice(&reader.finish(&mut end, drop).await).expect("JSON");
+    let results: AttemptResults =
+        serde_json::from_slice(&reader.finish(&mut end, RetryItems::default(), drop).await).expect("JSON");
     assert_eq!(results.cases.iter().map(|case| &*case.name).collect::<Vec<_>>(), ["c", "é"]);
     assert!(
         matches!(end, AttemptEnd::Failed(ended) if ended.error.starts_with("exit code 0, but cannot read b.xml"))

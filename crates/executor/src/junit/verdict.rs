@@ -13,13 +13,36 @@ use crate::failure;
 /// Cases that an error names.
 const NAMED_MAX: usize = 3;
 
+/// What ran the tests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Engine {
+    /// A program or a container.
+    #[default]
+    Program,
+    /// The target of an HTTP call, or an external worker.
+    Remote,
+}
+
+impl Engine {
+    /// Whether it has run all of its cases before it failed in this way.
+    fn has_finished(self, class: FailureClass) -> bool {
+        match self {
+            Self::Program => matches!(class, FailureClass::ExitCode(_)),
+            Self::Remote => {
+                !matches!(class, FailureClass::TimedOut | FailureClass::Signal(_) | FailureClass::Connection)
+            }
+        }
+    }
+}
+
 /// What an attempt was asked to retry, and whether it chose the items of the next one itself.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct RetryItems<'a> {
+pub(crate) struct RetryItems<'a> {
     /// The JSON list in `ESCAPEMENT_RETRY_ITEMS`.
-    pub(super) given: Option<&'a str>,
-    /// Whether the program wrote its failed-items file, even an empty list.
-    pub(super) are_named_by_program: bool,
+    pub(crate) given: Option<&'a str>,
+    /// Whether the engine has named its failed items itself.
+    pub(crate) are_named_by_engine: bool,
+    pub(crate) engine: Engine,
 }
 
 /// Applies the results to an attempt's end, and passes the lines for its output to `note`.
@@ -30,7 +53,7 @@ pub(super) fn apply(
     note: &mut dyn FnMut(String),
 ) -> AttemptEnd {
     let counts: CaseCounts = results.cases.iter().map(|case| case.status).collect();
-    for problem in &results.problems {
+    for problem in results.problems.iter().chain(&results.warnings) {
         note(format!("junit: {problem}"));
     }
     if counts.total() > 0 || results.problems.is_empty() {
@@ -41,29 +64,40 @@ pub(super) fn apply(
         note(format!("junit: failed earlier and did not run again: {}", listed(&unrepeated)));
     }
     let failed = results.cases.iter().filter(|case| case.status == CaseStatus::Failed);
-    let failed: Vec<String> = failed.map(|case| case.name.clone()).collect();
+    let shown: Vec<String> = failed.clone().map(|case| case.full_name().to_owned()).collect();
+    let mut failed: Vec<String> = failed.map(|case| case.name.clone()).collect();
     let finding = match results.problems.first() {
         _ if !failed.is_empty() => {
-            format!("{} of {} test cases failed: {}", failed.len(), counts.total(), listed(&failed))
+            // A retry that ran only the given cases says nothing about the size of the suite.
+            let repeated = if is_narrowed(results, items.given) { "repeated " } else { "" };
+            format!("{} of {} {repeated}test cases failed: {}", failed.len(), counts.total(), listed(&shown))
         }
         Some(problem) => problem.clone(),
         None if is_empty_retry(results, items.given) => "the retry ran no test case".to_owned(),
+        None if !unrepeated.is_empty() => {
+            format!("failed test cases did not run again: {}", listed(&unrepeated))
+        }
         None => return end,
     };
     let mut ended = match end {
         AttemptEnd::Succeeded { result } => {
-            AttemptFailure { result, ..failure(FailureClass::Other, format!("exit code 0, but {finding}")) }
+            let success =
+                if items.engine == Engine::Program { "exit code 0" } else { "reported as succeeded" };
+            AttemptFailure { result, ..failure(FailureClass::Other, format!("{success}, but {finding}")) }
         }
-        AttemptEnd::Failed(ended) if matches!(ended.class, FailureClass::ExitCode(_)) => AttemptFailure {
+        AttemptEnd::Failed(ended) if items.engine.has_finished(ended.class) => AttemptFailure {
             error: failure(ended.class, format!("{}; {finding}", ended.error)).error,
             ..ended
         },
-        // A program that was stopped has not run all of its cases, so its failures are not all that remains.
+        // An engine that was stopped has not run all of its cases, so its failures are not all that remains.
         other => return other,
     };
     // A failed suite does not name the cases that it kept from running.
-    let are_failures_named = !failed.is_empty() && !failed.iter().any(|name| name.ends_with(SUITE_CASE));
-    if !items.are_named_by_program && results.problems.is_empty() && are_failures_named {
+    let has_names = failed.len() + unrepeated.len() > 0;
+    let are_failures_named = has_names && !failed.iter().any(|name| name.ends_with(SUITE_CASE));
+    if !items.are_named_by_engine && results.problems.is_empty() && are_failures_named {
+        failed.sort_unstable();
+        failed.dedup();
         let list = serde_json::Value::from([failed, unrepeated].concat()).to_string();
         if list.len() <= FAILED_ITEMS_BYTES_MAX {
             ended.failed_items = Some(list);
@@ -86,16 +120,29 @@ fn is_empty_retry(results: &AttemptResults, given: Option<&str>) -> bool {
 
 /// The cases that the attempt should have repeated but did not run.
 fn unrepeated(results: &AttemptResults, given: Option<&str>) -> Vec<String> {
-    let given: BTreeSet<String> = given.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
-    let status = |name: &String| {
-        let index = results.cases.binary_search_by(|case| case.name.cmp(name)).ok()?;
-        Some(results.cases[index].status)
-    };
-    // If none is in the report, the items are in the program's own notation.
-    if !given.iter().any(|name| status(name).is_some()) {
+    let mut given = names_in(given);
+    // If none is in the report, the items are in the engine's own notation.
+    if !results.cases.iter().any(|case| given.contains(&case.name)) {
         return Vec::new();
     }
-    given.into_iter().filter(|name| matches!(status(name), None | Some(CaseStatus::Skipped))).collect()
+    for case in results.cases.iter().filter(|case| case.status != CaseStatus::Skipped) {
+        given.remove(&case.name);
+        // pytest names an error in collecting a module after that module.
+        case.name.match_indices(['.', ':']).for_each(|(end, _)| _ = given.remove(&case.name[..end]));
+    }
+    given.into_iter().collect()
+}
+
+/// Whether the attempt had items to repeat, and ran no more cases than that.
+fn is_narrowed(results: &AttemptResults, given: Option<&str>) -> bool {
+    let items: Vec<serde_json::Value> =
+        given.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
+    let ran = results.cases.iter().filter(|case| case.status != CaseStatus::Skipped);
+    ran.map(|case| &case.name).collect::<BTreeSet<_>>().len() <= items.len()
+}
+
+fn names_in(list: Option<&str>) -> BTreeSet<String> {
+    list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
 }
 
 fn listed(names: &[String]) -> String {

@@ -1,7 +1,7 @@
 //! A streaming reader of `JUnit` XML.
 //!
-//! The format has no specification, so only the elements on which the common runners agree are interpreted,
-//! and their totals are ignored. Invariants: no entity is expanded and no other file is opened. Time is linear
+//! The format has no specification, so only the elements on which the common runners agree are interpreted.
+//! Their totals are only compared with the cases. Invariants: no entity is expanded and no other file is opened. Time is linear
 //! in the input, and memory is bounded by [`EVENT_BYTES_MAX`].
 
 use std::io::{self, BufReader, Read};
@@ -13,6 +13,7 @@ use quick_xml::events::{BytesRef, BytesStart, Event};
 use quick_xml::{Reader, XmlVersion};
 
 use super::results::CaseStatus;
+use super::suites::{ATTRIBUTES, Runner, Suites};
 
 /// Maximum size of one tag, or of one run of text, which the parser holds in memory.
 const EVENT_BYTES_MAX: u64 = 32 << 20;
@@ -24,13 +25,18 @@ pub(super) const TEXT_BYTES_MAX: usize = 8 * 1024;
 const DECLARATION_BYTES_MAX: u64 = 1_024;
 /// The name of the case that stands for a `failure` or `error` of a suite itself.
 pub(super) const SUITE_CASE: &str = "(suite)";
-/// A longer suite name is left out, because it is copied for each failure of the suite.
-const SUITE_NAME_BYTES_MAX: usize = 900;
+/// The name of a case that has none.
+const UNNAMED_CASE: &str = "(unnamed)";
 
 /// One `testcase` element, or a failure of a suite. Its texts are not masked.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) name: String,
+    /// Its name after those of its suites.
+    pub(super) full_name: String,
+    pub(super) runner: Runner,
+    /// Whether it is expected to fail, so that a failure does not count.
+    is_todo: bool,
     pub(super) status: CaseStatus,
     pub(super) duration_ms: Option<u64>,
     /// The `message` attribute of the element that decided the status.
@@ -39,11 +45,11 @@ pub(super) struct Entry {
     pub(super) text: String,
 }
 
-/// Calls `visit` for each case of a report.
+/// Calls `visit` for each case of a report, and returns the first total that differs from its cases.
 ///
 /// # Errors
 /// Why the rest of the report cannot be read. The cases before that point have been visited.
-pub(super) fn read(mut file: impl Read, visit: &mut dyn FnMut(Entry)) -> Result<(), String> {
+pub(super) fn read(mut file: impl Read, visit: &mut dyn FnMut(Entry)) -> Result<Option<String>, String> {
     let mut head = Vec::new();
     file.by_ref().take(DECLARATION_BYTES_MAX).read_to_end(&mut head).map_err(|error| error.to_string())?;
     // A byte order mark overrides the declaration. Invalid bytes are replaced.
@@ -99,8 +105,7 @@ struct Document {
     case: Option<(usize, Entry)>,
     /// Whether the open child of the case is the one that decided its status.
     is_in_cause: bool,
-    /// The open `testsuites` and `testsuite` elements, with their depths and names.
-    suites: Vec<(usize, String)>,
+    suites: Suites,
     /// Whether `case` is a failure of a suite.
     is_in_suite_failure: bool,
 }
@@ -112,10 +117,13 @@ impl Document {
             Event::End(_) => {
                 let depth = self.depth;
                 if let Some((_, entry)) = self.case.take_if(|(at, _)| *at == depth) {
-                    self.is_in_suite_failure = false;
+                    if !std::mem::take(&mut self.is_in_suite_failure) {
+                        self.suites.count_case();
+                    }
+                    self.suites.failures += usize::from(entry.status.has_failed() || entry.is_todo);
                     visit(entry);
                 }
-                self.suites.retain(|(at, _)| *at < depth);
+                self.suites.close(depth);
                 self.depth = depth.saturating_sub(1);
             }
             Event::Text(text) => self.append(text),
@@ -138,17 +146,18 @@ impl Document {
         match (&mut self.case, name.as_ref()) {
             (None, b"testsuites" | b"testsuite") => {
                 self.has_root = true;
-                let [suite] = attributes(element, ["name"]).unwrap_or_default();
-                let suite = if suite.len() <= SUITE_NAME_BYTES_MAX { suite } else { String::new() };
-                self.suites.push((self.depth, suite));
+                self.suites.open(self.depth, attributes(element, ATTRIBUTES).unwrap_or_default());
             }
             (None, _) if self.depth == 1 => {
                 return Err("it is not JUnit XML: the root element is not testsuites or testsuite".into());
             }
-            (None, b"testcase") => self.case = Some((self.depth, entry(element)?)),
+            (None, b"testcase") => self.case = Some((self.depth, entry(element, &self.suites)?)),
+            (None, b"property") if attributes(element, ["name"]).is_ok_and(|[name]| name == "go.version") => {
+                self.suites.mark_as_go();
+            }
             (None, b"failure" | b"error") => {
-                if let Some((_, suite)) = self.suites.last().filter(|(at, _)| *at + 1 == self.depth) {
-                    self.case = Some((self.depth, suite_failure(suite, element)?));
+                if let Some(suite) = self.suites.name_at(self.depth - 1) {
+                    self.case = Some((self.depth, suite_failure(suite, element, &self.suites)?));
                     self.is_in_suite_failure = true;
                 }
             }
@@ -160,8 +169,16 @@ impl Document {
                     b"skipped" => Some(CaseStatus::Skipped),
                     _ => None,
                 };
-                let status =
-                    status.filter(|status| entry.status == CaseStatus::Passed || *status < entry.status);
+                // Node.js reports the failure of a `todo` beside its `skipped`.
+                let is_todo = child == b"skipped" && attributes(element, ["type"])?[0] == "todo";
+                let is_first = entry.summary.is_empty() && entry.text.is_empty();
+                let decides = |status: &CaseStatus| {
+                    entry.status == CaseStatus::Passed
+                        || *status < entry.status
+                        || *status == entry.status && is_first
+                };
+                let status = status.filter(|status| is_todo || !entry.is_todo && decides(status));
+                entry.is_todo |= is_todo;
                 self.is_in_cause = status.is_some();
                 if let Some(status) = status {
                     let [summary] = attributes(element, ["message"])?;
@@ -184,35 +201,63 @@ impl Document {
         }
     }
 
-    fn finish(&self) -> Result<(), String> {
+    fn finish(self) -> Result<Option<String>, String> {
         match (self.has_root, self.depth) {
             (false, _) => Err("it is empty or not XML".into()),
-            (true, 0) => Ok(()),
+            (true, 0) => Ok(self.suites.mismatch),
             (true, _) => Err("it ends before its elements are closed".into()),
         }
     }
 }
 
-fn entry(element: &BytesStart<'_>) -> Result<Entry, String> {
-    let [class, name, time] = attributes(element, ["classname", "name", "time"])?;
+fn entry(element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
+    let [class, own, time, status, result] =
+        attributes(element, ["classname", "name", "time", "status", "result"])?;
+    let (class, own) = (class.trim(), own.trim());
     // jest-junit repeats the name as the class name.
-    let name = match (class.trim(), name.trim()) {
-        ("", "") => return Err("a testcase has no name".into()),
+    let name = match (class, own) {
+        ("", "") => UNNAMED_CASE.to_owned(),
         ("", name) | (name, "") => name.to_owned(),
         (class, name) if class == name => name.to_owned(),
         (class, name) => format!("{class}::{name}"),
     };
-    let (summary, text) = Default::default();
-    Ok(Entry { name, status: CaseStatus::Passed, duration_ms: millis(&time), summary, text })
+    // CTest and GoogleTest use attributes, with or without an element.
+    let has = |words: &[&str]| {
+        words.iter().any(|word| [&status, &result].iter().any(|it| it.eq_ignore_ascii_case(word)))
+    };
+    let status = if has(&["fail", "failed", "failure", "error"]) {
+        CaseStatus::Failed
+    } else if has(&["disabled", "notrun", "skipped", "suppressed", "ignored"]) {
+        CaseStatus::Skipped
+    } else {
+        CaseStatus::Passed
+    };
+    Ok(Entry {
+        // Node.js gives every case the class name `test`.
+        full_name: suites.full_name(if class == "test" && !own.is_empty() { own } else { &name }),
+        name,
+        runner: suites.runner(class),
+        is_todo: false,
+        status,
+        duration_ms: millis(&time),
+        summary: String::new(),
+        text: String::new(),
+    })
 }
 
-fn suite_failure(suite: &str, element: &BytesStart<'_>) -> Result<Entry, String> {
+fn suite_failure(suite: &str, element: &BytesStart<'_>, suites: &Suites) -> Result<Entry, String> {
     let [summary] = attributes(element, ["message"])?;
-    let name = match suite.trim() {
-        "" => SUITE_CASE.to_owned(),
-        suite => format!("{suite}::{SUITE_CASE}"),
-    };
-    Ok(Entry { name, status: CaseStatus::Failed, duration_ms: None, summary, text: String::new() })
+    let name = if suite.is_empty() { SUITE_CASE.to_owned() } else { format!("{suite}::{SUITE_CASE}") };
+    Ok(Entry {
+        full_name: suites.full_name(&name),
+        name,
+        runner: Runner::UniqueNames,
+        is_todo: false,
+        status: CaseStatus::Failed,
+        duration_ms: None,
+        summary,
+        text: String::new(),
+    })
 }
 
 /// The values of these attributes. A missing one is empty.

@@ -1,10 +1,7 @@
 //! The node's side of a program's artifacts: it writes those of earlier steps into the attempt's directory, and
 //! stores those that the guardian sends.
 //!
-//! Invariant: an artifact is listed only if its content is durable. Does not contain: finding the files (see
-//! the guardian), or which steps precede an attempt.
-
-mod test_reports;
+//! Does not contain: finding the files (see the guardian), or which steps precede an attempt.
 
 use std::io;
 use std::os::unix::fs::chown;
@@ -12,21 +9,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::ports::{
-    ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptEnd, AttemptFailure, AttemptOrder, Finished,
-};
-use escapement_domain::execution::artifact::{self, Artifact};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::record::Hash;
+use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
+use escapement_domain::execution::artifact;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use sha2::{Digest as _, Sha256};
+use futures::stream::{self, BoxStream};
 use tokio::fs::{DirBuilder, OpenOptions};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::failure;
-use crate::junit::ReportReader;
+use crate::files::AttemptFiles;
 use crate::launcher::{Collected, Launch};
 use crate::output::Transcript;
 use crate::user::RunAs;
@@ -143,133 +134,36 @@ async fn copy_content(
     file.flush().await
 }
 
-/// Receives the artifacts of one attempt from its guardian.
-pub(super) struct Receiver<'a> {
-    writer: Box<dyn ArtifactWriter>,
-    transcript: &'a Transcript,
-    kept: Vec<Artifact>,
-    /// The first reason why a file that matches was not kept.
-    error: Option<String>,
-    notices: usize,
-    /// Parses the files that match the action's `junit`.
-    reports: Option<ReportReader<'a>>,
-}
-
-impl<'a> Receiver<'a> {
-    pub(super) fn new(
-        writer: Box<dyn ArtifactWriter>,
-        transcript: &'a Transcript,
-        reports: Option<ReportReader<'a>>,
-    ) -> Self {
-        Self { writer, transcript, kept: Vec::new(), error: None, notices: 0, reports }
-    }
-
-    /// Stores files until the guardian has sent all, or `deadline` resolves. Adds them to `finished`, which
-    /// becomes a failure if a file could not be kept.
-    pub(super) async fn receive(
-        mut self,
-        guardian: &mut (impl AsyncBufRead + Unpin + Send),
-        deadline: impl Future<Output = ()>,
-        finished: &mut Finished,
-    ) {
-        let mut deadline = std::pin::pin!(deadline);
-        let received = self.receive_all(guardian, deadline.as_mut()).await;
-        if let Err(error) = &received {
-            self.fail(error);
-        }
-        self.conclude_tests(&mut finished.end, received.is_ok()).await;
-        let Self { writer, transcript, mut kept, mut error, notices, .. } = self;
-        if notices > NOTICES_MAX {
-            transcript.system(format!("{} more messages about artifacts are omitted", notices - NOTICES_MAX));
-        }
-        if !kept.is_empty()
-            && let Err(cause) = writer.finish().await
-        {
-            let message = format!("cannot store the artifacts: {cause}");
-            transcript.system(format!("error: {message}"));
-            error.get_or_insert(message);
-            kept.clear();
-        }
-        if !kept.is_empty() {
-            let bytes: u64 = kept.iter().map(|artifact| artifact.bytes).sum();
-            let noun = if kept.len() == 1 { "artifact" } else { "artifacts" };
-            transcript.system(format!("kept {} {noun} ({bytes} bytes)", kept.len()));
-        }
-        finished.artifacts = kept;
-        // A program's own failure says more than a missing file.
-        if let (Some(error), AttemptEnd::Succeeded { result }) = (error, &mut finished.end) {
-            let failed = failure(FailureClass::Other, format!("artifacts are incomplete: {error}"));
-            finished.end = AttemptFailure { result: result.take(), ..failed }.into();
-        }
-    }
-
-    /// The deadline interrupts only reads, because an interrupted write would lose the files before it too.
-    async fn receive_all(
-        &mut self,
-        guardian: &mut (impl AsyncBufRead + Unpin + Send),
-        mut deadline: std::pin::Pin<&mut impl Future<Output = ()>>,
-    ) -> Result<(), String> {
-        loop {
-            let mut line = String::new();
-            before(deadline.as_mut(), guardian.read_line(&mut line)).await?;
-            match serde_json::from_str(&line).map_err(|_| INTERRUPTED)? {
-                Collected::End => return Ok(()),
-                Collected::Notice(notice) => self.note(notice),
-                Collected::Error(error) => self.fail(&error),
-                Collected::Link { path, target } => {
-                    if [&path, &target]
-                        .into_iter()
-                        .any(|text| self.transcript.mask().text(text.clone()) != *text)
-                    {
-                        self.fail(&format!("cannot keep `{path}`: its name or target contains a secret"));
-                    } else {
-                        self.kept.push(Artifact::link(&path, &target));
-                    }
-                }
-                Collected::File { path, bytes, junit: true, .. } => {
-                    self.receive_report(guardian, deadline.as_mut(), &path, bytes).await?;
-                }
-                Collected::File { path, bytes, executable, junit } => {
-                    // The path would be stored in the log, where it cannot be masked.
-                    let is_secret = self.transcript.mask().text(path.clone()) != path;
-                    let mut digest = Sha256::new();
-                    let mut left = bytes;
-                    while left > 0 {
-                        let length = u32::try_from(left).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
-                        let mut chunk = vec![0; length as usize];
-                        before(deadline.as_mut(), guardian.read_exact(&mut chunk)).await?;
-                        left -= u64::from(length);
-                        if !is_secret {
-                            digest.update(&chunk);
-                            let written = self.writer.write(chunk).await;
-                            written.map_err(|error| format!("cannot keep `{path}`: {error}"))?;
-                        }
-                    }
-                    if is_secret {
-                        self.fail(&format!("cannot keep `{path}`: its name contains a secret"));
-                    } else {
-                        let artifact = Artifact::new(&path, bytes, Hash(digest.finalize().into()));
-                        self.kept.push(Artifact { executable, junit, ..artifact });
-                    }
+/// Stores files until the guardian has sent all, or `deadline` resolves. That interrupts only reads, because an
+/// interrupted write would lose the files before it too.
+pub(super) async fn receive(
+    files: &mut AttemptFiles,
+    guardian: &mut (impl AsyncBufRead + Unpin + Send),
+    deadline: impl Future<Output = ()> + Send,
+) -> Result<(), String> {
+    let mut deadline = std::pin::pin!(deadline);
+    loop {
+        let mut line = String::new();
+        before(deadline.as_mut(), guardian.read_line(&mut line)).await?;
+        match serde_json::from_str(&line).map_err(|_| INTERRUPTED)? {
+            Collected::End => return Ok(()),
+            Collected::Notice(notice) => files.note(notice),
+            Collected::Error(error) => files.fail(&error),
+            Collected::Link { path, target } => files.keep_link(&path, &target),
+            Collected::File { path, bytes, executable, junit } => {
+                let start = (&mut *guardian, deadline.as_mut(), bytes);
+                let content = stream::try_unfold(start, |(guardian, mut deadline, left)| async move {
+                    let length = u32::try_from(left).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
+                    let mut chunk = vec![0; length as usize];
+                    before(deadline.as_mut(), guardian.read_exact(&mut chunk)).await?;
+                    Ok((length > 0).then(|| (chunk.into(), (guardian, deadline, left - u64::from(length)))))
+                });
+                match junit {
+                    true => files.keep_report(&path, content.boxed()).await?,
+                    false => files.keep(&path, executable, content.boxed()).await?,
                 }
             }
         }
-    }
-
-    fn note(&mut self, text: String) {
-        self.notices += 1;
-        if self.notices <= NOTICES_MAX {
-            self.transcript.system(text);
-        }
-    }
-
-    fn fail(&mut self, error: &str) {
-        if self.error.is_some() {
-            return self.note(format!("error: {error}"));
-        }
-        // The first error is shown however many warnings came before.
-        self.transcript.system(format!("error: {error}"));
-        self.error = Some(self.transcript.mask().text(error.to_owned()));
     }
 }
 

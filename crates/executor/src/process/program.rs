@@ -64,7 +64,7 @@ impl<'a> Program<'a> {
     pub(super) fn wanted(&self) -> Option<Wanted> {
         let (artifacts, junit) = match &self.work {
             Work::Process(action) => (&action.artifacts, &action.junit),
-            Work::Container(container) => (&container.action.artifacts, &None),
+            Work::Container(container) => (&container.action.artifacts, &container.action.junit),
         };
         let bytes_max = self.rules.artifact_bytes;
         (!artifacts.is_empty() || junit.is_some()).then(|| Wanted {

@@ -308,6 +308,7 @@ mod tests {
             headers: [("content-TYPE".to_owned(), content_type.to_owned())].into(),
             body: Some(body.into()),
             completion: Default::default(),
+            junit: false,
         }
     }
 

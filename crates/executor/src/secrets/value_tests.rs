@@ -33,6 +33,7 @@ fn call(url: &str, header: (&str, &str), body: &str) -> Action {
         headers: [(header.0.to_owned(), header.1.to_owned())].into(),
         body: Some(body.into()),
         completion: Completion::Response,
+        junit: false,
     })
 }
 

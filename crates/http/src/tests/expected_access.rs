@@ -97,8 +97,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         LabelOfExecution,
         "get_execution list_execution_logs list_failure_causes list_artifacts download_artifact",
     ),
-    (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests"),
-    (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history"),
+    (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests export_execution_tests"),
+    (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history get_test_trend"),
     (Bearer, "tasks.read", AnyLabel, "list_approvals"),
     (Bearer, "tasks.read", LabelOfExecution, "get_approval approve_execution reject_execution"),
     (
@@ -132,7 +132,12 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, "queues.manage", QueueInPath, "pause_queue resume_queue"),
     (Bearer, "events.publish", NoReach, "publish_event"),
     (Bearer, "queues.work", QueueInPath, "lease_executions exchange_work"),
-    (Bearer, "queues.work", QueueOfExecution, "extend_lease report_progress complete_attempt append_output"),
+    (
+        Bearer,
+        "queues.work",
+        QueueOfExecution,
+        "extend_lease report_progress complete_attempt complete_attempt_with_files append_output",
+    ),
     (Bearer, "audit.read", NoReach, "list_legal_holds"),
     (
         Bearer,
@@ -177,7 +182,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         NoLimits,
         "GET:/live GET:/tasks GET:/tasks/csv GET:/tasks/{id} GET:/tasks/{id}/history GET:/runs/csv GET:/runs/{id} \
          GET:/executions/{id} GET:/executions/{id}/artifacts GET:/executions/{id}/artifacts/content \
-         GET:/executions/{id}/tests GET:/tasks/{id}/tests \
+         GET:/executions/{id}/tests GET:/executions/{id}/tests/export GET:/tasks/{id}/tests \
          GET:/timeline GET:/timeline/week/csv GET:/report GET:/report/csv GET:/limits GET:/limits/csv GET:/alerts \
          GET:/alerts/csv GET:/hooks GET:/notifications GET:/notifications/csv",
     ),
@@ -192,7 +197,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         NoLimits,
         "GET:/tasks/{id}/run POST:/tasks/{id}/run \
          POST:/tasks/{id}/pause POST:/tasks/{id}/resume POST:/runs/{id}/retry \
-         POST:/executions/{id}/retry POST:/executions/{id}/cancel POST:/executions/{id}/steps/{step}/retry \
+         POST:/executions/{id}/retry POST:/executions/{id}/tests/retry POST:/executions/{id}/cancel POST:/executions/{id}/steps/{step}/retry \
          POST:/runs/{id}/cancel POST:/notifications/{name}/{id}/acknowledge \
          POST:/notifications/{name}/incidents/{number}/acknowledge",
     ),

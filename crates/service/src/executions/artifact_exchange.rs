@@ -10,7 +10,7 @@ use std::time::Duration;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::task::action::Action;
+use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::workflow::When;
 use escapement_executor::{ArtifactExchange, InputArtifact};
 use futures::future::BoxFuture;
@@ -60,8 +60,13 @@ pub fn artifact_exchange(service: Service, store: Arc<dyn ArtifactStore>) -> Arc
 }
 
 fn keeps_files(action: &Action) -> bool {
-    matches!(action, Action::Process(process) if !process.artifacts.is_empty() || process.junit.is_some())
-        || matches!(action, Action::Container(container, _) if !container.artifacts.is_empty())
+    match action {
+        Action::Process(process) => !process.artifacts.is_empty() || process.junit.is_some(),
+        Action::Container(container, _) => !container.artifacts.is_empty() || container.junit.is_some(),
+        Action::Http(call) => call.junit || call.completion != Completion::Response,
+        Action::Queue { .. } => true,
+        Action::Builtin { .. } | Action::Workflow { .. } => false,
+    }
 }
 
 impl InputFinder<'_> {

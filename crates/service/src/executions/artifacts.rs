@@ -41,6 +41,8 @@ pub struct ArtifactView {
     pub step: Option<Arc<str>>,
     /// The item's position in the step's matrix, from 0.
     pub item: Option<u32>,
+    /// That item as a JSON object.
+    pub matrix: Option<Arc<str>>,
     /// The node that stored it when its attempt ended.
     pub node: NodeId,
     /// The attempt.
@@ -78,17 +80,19 @@ impl ArtifactView {
     /// The artifacts of one attempt of an execution.
     #[must_use]
     pub fn of_attempt(row: &ExecutionRow, attempt: &AttemptRow) -> Vec<Self> {
-        let Some(node) = attempt.worker.storing_node() else { return Vec::new() };
+        let Some(node) = attempt.artifact_node() else { return Vec::new() };
         let key = ArtifactKey { tenant: row.tenant, task: row.task, execution: row.id, token: attempt.token };
         let (position, item) = match row.occurrence {
             Occurrence::Step { step, item, .. } => (u32::from(step), item),
             _ => (0, None),
         };
         let mut views = Self::of_list(node, key, attempt.number, &attempt.artifacts);
+        let matrix = row.matrix_text().filter(|_| !views.is_empty()).map(Arc::from);
         for view in &mut views {
             view.is_latest = attempt.number == row.attempt;
             view.step = row.binding.as_ref().and_then(|binding| binding.step.clone());
             view.item = item;
+            view.matrix.clone_from(&matrix);
             view.cursor[..2].copy_from_slice(&[position, item.unwrap_or(0)]);
         }
         views
@@ -97,6 +101,7 @@ impl ArtifactView {
     /// The artifacts of an attempt that may not be in the history yet, from its complete list.
     #[must_use]
     pub fn of_list(node: NodeId, key: ArtifactKey, attempt: u32, artifacts: &[Artifact]) -> Vec<Self> {
+        let node = artifacts.first().and_then(|first| first.stored_on).unwrap_or(node);
         let mut end = 0_u64;
         let view = |(index, artifact): (u32, &Artifact)| {
             let offset = end;
@@ -108,6 +113,7 @@ impl ArtifactView {
                 is_latest: true,
                 step: None,
                 item: None,
+                matrix: None,
                 node,
                 key,
                 offset,

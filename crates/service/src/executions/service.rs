@@ -121,6 +121,12 @@ impl<'a> ExecutionService<'a> {
         Ok(rows)
     }
 
+    /// Whether retention has not yet removed an execution of the caller's tenant.
+    #[must_use]
+    pub fn is_retained(self, caller: &Caller, id: ExecutionId) -> bool {
+        self.find_readable_execution(caller, id).is_ok()
+    }
+
     /// Returns the live state of an execution; `None` if it has ended.
     #[must_use]
     pub fn standing(self, id: ExecutionId) -> Option<OpenExecutionState> {

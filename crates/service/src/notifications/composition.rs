@@ -191,10 +191,15 @@ impl NotificationService<'_> {
         if let Ok(row) = self.execution_service().execution(caller, execution).await {
             subject.scheduled_at = Some(row.scheduled_at);
             subject.attempts = row.attempt;
+            let new_failures =
+                if with_output { self.test_result_service().new_failures(caller, &row).await } else { None };
             if row.workflow.is_some() {
                 self.add_causes(caller, subject, row, with_output).await;
             } else if with_output {
                 subject.output = self.execution_service().last_lines_of(caller, &[row]).await.concat();
+            }
+            if let Some(new_failures) = new_failures {
+                subject.reason = format!("{new_failures}; {}", subject.reason);
             }
         }
     }

@@ -179,7 +179,14 @@ fn json_call(url: String, body: String) -> Action {
 
 fn call(url: String, headers: BTreeMap<String, String>, body: String) -> Action {
     let completion = Completion::Response;
-    Action::Http(HttpAction { method: "POST".into(), url, headers, body: Some(body), completion })
+    Action::Http(HttpAction {
+        junit: false,
+        method: "POST".into(),
+        url,
+        headers,
+        body: Some(body),
+        completion,
+    })
 }
 
 #[cfg(test)]

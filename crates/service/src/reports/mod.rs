@@ -54,8 +54,8 @@ pub struct Report {
     /// The statistics of the previous period.
     before: ExecutionAggregates,
     compliance: Option<Compliance>,
-    /// The lines on the flakiest test cases.
-    flaky_tests: Vec<String>,
+    /// The sections on test results.
+    tests: Vec<(String, Vec<String>)>,
 }
 
 impl ReportQuery {
@@ -106,8 +106,8 @@ impl Report {
             None
         };
         let tasks: Vec<_> = now.tasks.iter().map(|(task, ..)| *task).collect();
-        let flaky_tests = service.test_result_service().report_lines(caller, &tasks, (from, to)).await?;
-        Ok(Self { tenant: caller.tenant().to_owned(), query, now, before, compliance, flaky_tests })
+        let tests = service.test_result_service().report_sections(caller, &tasks, (from, to)).await?;
+        Ok(Self { tenant: caller.tenant().to_owned(), query, now, before, compliance, tests })
     }
 
     /// A one-line summary.
@@ -122,7 +122,7 @@ impl Report {
 }
 
 impl Report {
-    /// The sections after the statistics: missed objectives, flaky tests, the most costly tasks, and compliance.
+    /// The sections after the statistics: missed objectives, test results, the most costly tasks, and compliance.
     fn sections(&self) -> Vec<(String, Vec<String>)> {
         let costly = self.now.clone().by_cost().tasks.into_iter().take(COSTLIEST_TASKS);
         let costly: Vec<String> = costly
@@ -140,9 +140,7 @@ impl Report {
         let costly = (!costly.is_empty()).then(|| ("Top programs by CPU time".to_owned(), costly));
         let examined = self.compliance.iter().flat_map(findings);
         let examined = examined.map(|(heading, lines)| (heading.to_owned(), lines));
-        let flaky = (!self.flaky_tests.is_empty())
-            .then(|| ("Flakiest test cases".to_owned(), self.flaky_tests.clone()));
-        self.missed().into_iter().chain(flaky).chain(costly).chain(examined).collect()
+        self.missed().into_iter().chain(self.tests.clone()).chain(costly).chain(examined).collect()
     }
 
     /// The tasks whose success rate is below the objective.

@@ -132,6 +132,7 @@ pub fn conceal_json(action: &mut Value) {
         headers: BTreeMap::new(),
         body: None,
         completion: Default::default(),
+        junit: false,
     });
     if let Some(hidden) = call.as_ref().and_then(hidden_url) {
         action["url"] = hidden.into();
@@ -226,7 +227,7 @@ mod tests {
         let method = "GET".into();
         let body = None;
         let completion = Default::default();
-        Action::Http(HttpAction { method, url: url.into(), headers, body, completion })
+        Action::Http(HttpAction { junit: false, method, url: url.into(), headers, body, completion })
     }
 
     #[test]

@@ -6,16 +6,19 @@ use std::sync::Arc;
 
 use escapement_executor::junit::CaseStatus;
 
-use super::merging::{CaseSource, MergedCase};
+use super::merging::CaseSource;
+use super::trend::{Window, flaky_runs};
 
 /// A case that was flaky at least once. Each step and matrix item that ran it counts as one result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlakyCase {
     /// Its name.
     pub name: String,
+    /// Its name after those of its suites.
+    pub full_name: String,
     /// Its results that are not skips.
     pub results: usize,
-    /// How often it failed and then passed.
+    /// How often it failed and then passed: on a retry, or in a later run if it keeps changing.
     pub flaky: usize,
     /// How often it failed in the end.
     pub failed: usize,
@@ -36,37 +39,35 @@ pub struct FlakyCases {
     pub problems: Vec<String>,
 }
 
-/// Counts results by case. Executions are added newest first.
-#[derive(Default)]
-pub(super) struct Ranking(BTreeMap<String, Tally>);
-
-#[derive(Default)]
-struct Tally {
-    results: usize,
-    flaky: usize,
-    failed: usize,
-    last: Option<(Arc<CaseSource>, Option<String>)>,
-}
-
-impl Ranking {
-    pub(super) fn add(&mut self, cases: Vec<MergedCase>) {
-        for case in cases.into_iter().filter(|case| case.status != CaseStatus::Skipped) {
-            let tally = self.0.entry(case.name).or_default();
-            tally.results += 1;
-            tally.failed += usize::from(case.status == CaseStatus::Failed);
-            if case.status == CaseStatus::Flaky {
-                tally.flaky += 1;
-                tally.last.get_or_insert((case.source, case.message));
+impl FlakyCases {
+    pub(super) fn of(window: &Window) -> Self {
+        let mut found: BTreeMap<&str, FlakyCase> = BTreeMap::new();
+        for case in window.history.cases.iter().filter(|case| case.has_ever_failed()) {
+            let runs = flaky_runs(&window.statuses(case));
+            let Some(last) = runs.last().and_then(|run| window.result(case, *run)) else { continue };
+            let (name, full_name, message) = (last.name, last.full_name, last.message);
+            let mut latest =
+                FlakyCase { name, full_name, results: 0, flaky: 0, failed: 0, last: last.source, message };
+            if let Some(known) = found.remove(&*case.full_name) {
+                latest = if known.last.scheduled_at >= latest.last.scheduled_at {
+                    known
+                } else {
+                    FlakyCase { flaky: known.flaky, ..latest }
+                };
+            }
+            latest.flaky += runs.len();
+            found.insert(&case.full_name, latest);
+        }
+        // Its results include those of the matrix items in which it never failed.
+        for case in &window.history.cases {
+            let Some(flaky) = found.get_mut(&*case.full_name) else { continue };
+            for status in window.statuses(case).into_iter().flatten() {
+                flaky.results += usize::from(status != CaseStatus::Skipped);
+                flaky.failed += usize::from(status == CaseStatus::Failed);
             }
         }
-    }
-
-    pub(super) fn finish(self) -> Vec<FlakyCase> {
-        let flaky = self.0.into_iter().filter_map(|(name, Tally { results, flaky, failed, last })| {
-            last.map(|(last, message)| FlakyCase { name, results, flaky, failed, last, message })
-        });
-        let mut cases: Vec<FlakyCase> = flaky.collect();
+        let mut cases: Vec<FlakyCase> = found.into_values().collect();
         cases.sort_by_key(|case| (Reverse(case.flaky), Reverse(case.failed), case.results));
-        cases
+        Self { cases, executions: window.records().count(), problems: window.problems.clone() }
     }
 }

@@ -1,17 +1,20 @@
 //! Reads the stored results of an execution's attempts, from any node, within a budget.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::ArtifactReadError;
-use escapement_domain::execution::artifact::Artifact;
+use escapement_boxed::boxed;
 use escapement_domain::execution::state::Occurrence;
-use escapement_executor::junit::{AttemptResults, RESULTS_PATH};
+use escapement_domain::test_history::has_results;
+use escapement_executor::junit::AttemptResults;
 use futures::future::join_all;
 
 use super::TestResultService;
-use super::merging::{CaseSource, ExecutionTests, Merger};
+use super::history::RunSummary;
+use super::merging::{CaseSource, ExecutionTests, MergedCase, Merger};
+use super::recording::Extent;
 use crate::error::ServiceError;
 use crate::executions::artifacts::ArtifactView;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
@@ -22,6 +25,8 @@ const BYTES_MAX: u64 = 64 << 20;
 const STEPS_MAX: usize = 25_000;
 /// Time after which one request reads no more results.
 const TIME_MAX: Duration = Duration::from_secs(8);
+/// The same for recording a run, which no client waits for.
+const RECORDING_TIME_MAX: Duration = Duration::from_secs(120);
 /// Timeout for reading one file.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Files that are read concurrently.
@@ -37,6 +42,9 @@ pub(super) struct Budget {
     deadline: Duration,
     /// Whether something was left out for lack of budget.
     pub(super) is_exhausted: bool,
+    /// Whether a file could not be read, and whether that may change.
+    pub(super) has_missing: bool,
+    pub(super) has_unreachable: bool,
 }
 
 impl Budget {
@@ -47,6 +55,19 @@ impl Budget {
             steps: STEPS_MAX / parts as usize,
             deadline: now + TIME_MAX / parts,
             is_exhausted: false,
+            has_missing: false,
+            has_unreachable: false,
+        }
+    }
+
+    pub(super) fn for_recording(now: Duration) -> Self {
+        Self { bytes: 2 * BYTES_MAX, deadline: now + RECORDING_TIME_MAX, ..Self::share(now, 1) }
+    }
+
+    /// Adds the problem that results were left out, if they were.
+    pub(super) fn explain(&self, tests: &mut ExecutionTests) {
+        for list in [&mut tests.problems, &mut tests.gaps].into_iter().filter(|_| self.is_exhausted) {
+            list.push("there are more results than can be read at once; some are left out".into());
         }
     }
 
@@ -61,6 +82,10 @@ impl Budget {
 struct ResultFile {
     /// The position of the step or matrix item whose attempts are merged.
     group: usize,
+    /// The number of manual retries before it.
+    round: usize,
+    /// The number of its attempt, or for a step that of its run's round.
+    attempt_of_run: u32,
     source: Arc<CaseSource>,
     view: ArtifactView,
 }
@@ -69,13 +94,16 @@ impl ResultFile {
     fn problem(&self, problem: &str) -> String {
         let label = self.source.label();
         let separator = if label.is_empty() { "" } else { ", " };
-        format!("{label}{separator}attempt {}: {problem}", self.view.attempt)
+        let is_repeated_step = self.source.step.is_some() && self.attempt_of_run > 1;
+        let round = if is_repeated_step { format!("round {}, ", self.attempt_of_run) } else { String::new() };
+        format!("{label}{separator}{round}attempt {}: {problem}", self.view.attempt)
     }
 }
 
-/// Whether an artifact is the file with an attempt's results.
-pub(super) fn is_results(artifact: &Artifact) -> bool {
-    artifact.junit && &*artifact.path == RESULTS_PATH
+/// The last record of a run.
+pub(super) struct Recorded {
+    summary: RunSummary,
+    cases: Vec<MergedCase>,
 }
 
 /// Limits a list of problems.
@@ -88,21 +116,66 @@ pub(super) fn bounded(mut problems: Vec<String>) -> Vec<String> {
     problems
 }
 
-impl TestResultService<'_> {
-    /// Merges the results of an execution. Returns `None` if no attempt has any.
+impl<'a> TestResultService<'a> {
+    /// Merges the results of an execution. Returns `None` if no attempt has any. If a file is missing, the history
+    /// stands in for all attempts that it has recorded.
+    #[boxed('a)]
     pub(super) async fn load(
         self,
+        tenant: &str,
         row: &Arc<ExecutionRow>,
         budget: &mut Budget,
     ) -> Result<Option<ExecutionTests>, ServiceError> {
-        let groups =
-            if row.workflow.is_some() { self.step_groups(row, budget)? } else { vec![vec![Arc::clone(row)]] };
-        let files = files_of(row, &groups);
+        budget.has_missing = false;
+        let tests = self.load_files(tenant, row, None, budget).await?;
+        if !budget.has_missing {
+            return Ok(tests);
+        }
+        let own = row.clone();
+        let Some(recorded) = self.offload(tenant, move |it| it.test_result_service().recorded(&own)).await?
+        else {
+            return Ok(tests);
+        };
+        (budget.has_missing, budget.has_unreachable) = (false, false);
+        self.load_files(tenant, row, Some(recorded), budget).await
+    }
+
+    fn recorded(self, row: &ExecutionRow) -> Result<Option<Recorded>, ServiceError> {
+        let run = if let Occurrence::Step { run, .. } = row.occurrence { run } else { row.id };
+        let extent = Extent { runs: usize::MAX, since: row.fired_at.unwrap_or(row.scheduled_at) };
+        let (history, _) = self.read_history(row.tenant, self.head(row.tenant, row.task).last, extent)?;
+        Ok(history.runs.iter().rposition(|it| it.id == run).map(|record| Recorded {
+            cases: history.cases.iter().filter_map(|case| history.result(case, record)).collect(),
+            summary: history.runs[record].clone(),
+        }))
+    }
+
+    /// Reads the files of the attempts that `recorded` does not cover.
+    #[boxed('a)]
+    pub(super) async fn load_files(
+        self,
+        tenant: &str,
+        row: &Arc<ExecutionRow>,
+        recorded: Option<Recorded>,
+        budget: &mut Budget,
+    ) -> Result<Option<ExecutionTests>, ServiceError> {
+        let groups = if row.workflow.is_some() {
+            let (run, steps) = (row.clone(), budget.steps);
+            let rows =
+                self.offload(tenant, move |it| it.test_result_service().rows_of_steps(&run, steps)).await?;
+            budget.is_exhausted |= rows.len() > steps;
+            budget.steps = steps.saturating_sub(rows.len());
+            grouped(row, rows)
+        } else {
+            vec![vec![Arc::clone(row)]]
+        };
+        let mut files = files_of(row, &groups);
         if files.is_empty() {
             return Ok(None);
         }
-        let mut mergers: BTreeMap<usize, Merger> = BTreeMap::new();
-        let mut problems = Vec::new();
+        let unreported = unreported(&groups, &files);
+        files.retain(|file| recorded.as_ref().is_none_or(|it| file.attempt_of_run > it.summary.attempts));
+        let mut contents = Vec::new();
         for batch in files.chunks(CONCURRENT_READS) {
             let mut reads = Vec::new();
             for file in batch {
@@ -110,48 +183,112 @@ impl TestResultService<'_> {
                     reads.push(self.read(file));
                 }
             }
-            for (file, results) in batch.iter().zip(join_all(reads).await) {
-                match results {
-                    Ok(results) => {
-                        problems.extend(results.problems.iter().map(|problem| file.problem(problem)));
-                        mergers.entry(file.group).or_default().add(&file.source, results.cases);
-                    }
-                    Err(problem) => problems.push(file.problem(&problem)),
-                }
-                tokio::task::yield_now().await;
-            }
+            contents.extend(join_all(reads).await);
         }
-        let mut cases: Vec<_> = mergers.into_values().flat_map(Merger::finish).collect();
-        cases.sort_by_key(|case| case.status);
-        Ok(Some(ExecutionTests { cases, problems }))
+        budget.has_missing |= contents.iter().any(Result::is_err);
+        budget.has_unreachable |=
+            contents.iter().any(|it| matches!(it, Err(ArtifactReadError::Unreachable(_))));
+        Ok(Some(self.offload(tenant, move |_| merged(&groups, recorded, &files, contents, unreported)).await))
     }
 
-    async fn read(self, file: &ResultFile) -> Result<AttemptResults, String> {
+    async fn read(self, file: &ResultFile) -> Result<Vec<u8>, ArtifactReadError> {
         let reading = tokio::time::timeout(READ_TIMEOUT, self.execution_service().artifact_bytes(&file.view));
-        let bytes = reading.await.unwrap_or(Err(ArtifactReadError::Unreachable(file.view.node)));
-        let bytes = bytes.map_err(|error| format!("the file with its results is unavailable: {error}"))?;
-        serde_json::from_slice(&bytes).map_err(|_| "its results have an unknown format".to_owned())
+        reading.await.unwrap_or(Err(ArtifactReadError::Unreachable(file.view.node)))
     }
 
-    /// For each step and matrix item of a run, its executions in the order of the run's retries.
-    fn step_groups(
-        self,
-        run: &ExecutionRow,
-        budget: &mut Budget,
-    ) -> Result<Vec<Vec<Arc<ExecutionRow>>>, ServiceError> {
+    /// The executions of a run, until there are more than `count`.
+    fn rows_of_steps(self, run: &ExecutionRow, count: usize) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
         let mut rows = Vec::new();
         let mut query = ExecutionQuery { run: Some(run.id), ..ExecutionQuery::newest(1_000) };
         loop {
             let page = self.deps.read_models.executions(run.tenant, &query)?;
-            budget.is_exhausted |= page.items.len() > budget.steps;
-            budget.steps = budget.steps.saturating_sub(page.items.len());
             rows.extend(page.items);
             query.before = page.next;
-            if query.before.is_none() || budget.is_exhausted {
-                return Ok(grouped(run, rows));
+            if query.before.is_none() || rows.len() > count {
+                return Ok(rows);
             }
         }
     }
+}
+
+fn source_of(row: &ExecutionRow) -> CaseSource {
+    let (step, matrix) = (row.step_name().map(Arc::from), row.matrix_text().map(Arc::from));
+    CaseSource { execution: row.id, scheduled_at: row.scheduled_at, step, matrix }
+}
+
+/// The problems of matrix items that have failed without results, although others of their step have some.
+fn unreported(groups: &[Vec<Arc<ExecutionRow>>], files: &[ResultFile]) -> Vec<String> {
+    let (mut steps, mut reported) = (BTreeSet::new(), BTreeSet::new());
+    for file in files {
+        steps.insert(file.source.step.as_deref());
+        reported.insert(file.group);
+    }
+    let rows = groups
+        .iter()
+        .enumerate()
+        .filter(|(group, _)| !reported.contains(group))
+        .filter_map(|(_, it)| it.last());
+    let failed = rows.filter(|row| row.status.is_failure() && steps.contains(&row.step_name()));
+    failed.map(|row| format!("{}: it has failed without a test report", source_of(row).label())).collect()
+}
+
+fn merged(
+    groups: &[Vec<Arc<ExecutionRow>>],
+    recorded: Option<Recorded>,
+    files: &[ResultFile],
+    contents: Vec<Result<Vec<u8>, ArtifactReadError>>,
+    mut gaps: Vec<String>,
+) -> ExecutionTests {
+    let mut mergers: BTreeMap<usize, Merger> = BTreeMap::new();
+    let (mut warnings, mut last_problems) = (Vec::new(), BTreeMap::new());
+    if let Some(Recorded { summary, cases }) = recorded {
+        let mut positions = BTreeMap::new();
+        positions.extend(
+            groups
+                .iter()
+                .filter_map(|rows| rows.last())
+                .map(|it| (it.step_name(), it.matrix_text()))
+                .zip(0..),
+        );
+        for case in cases {
+            if let Some(group) =
+                positions.get(&(case.source.step.as_deref(), case.source.matrix.as_deref())).copied()
+            {
+                mergers.entry(group).or_default().start_with(case);
+            }
+        }
+        // A later attempt may have made up for a gap in its step and item.
+        warnings = summary.problems.into_iter().filter(|it| !summary.gaps.contains(it)).collect();
+        gaps.extend(
+            summary
+                .gaps
+                .into_iter()
+                .filter(|gap| !files.iter().any(|it| gap.starts_with(&it.source.label()))),
+        );
+    }
+    for (file, content) in files.iter().zip(contents) {
+        match content.map(|bytes| serde_json::from_slice::<AttemptResults>(&bytes)) {
+            Ok(Ok(results)) => {
+                warnings.extend(results.warnings.iter().map(|it| file.problem(it)));
+                // The attempt after an incomplete one repeats all of its cases.
+                last_problems.insert(
+                    file.group,
+                    results.problems.iter().map(|it| file.problem(it)).collect::<Vec<_>>(),
+                );
+                mergers.entry(file.group).or_default().add(&file.source, file.round, results.cases);
+            }
+            Ok(Err(_)) => gaps.push(file.problem("its results have an unknown format")),
+            Err(error) => {
+                gaps.push(file.problem(&format!("the file with its results is unavailable: {error}")))
+            }
+        }
+    }
+    gaps.extend(last_problems.into_values().flatten());
+    gaps.sort_unstable();
+    gaps.dedup();
+    let mut cases: Vec<_> = mergers.into_values().flat_map(Merger::finish).collect();
+    cases.sort_by_key(|case| case.status);
+    ExecutionTests { cases, problems: bounded([&gaps[..], &warnings].concat()), gaps: bounded(gaps) }
 }
 
 /// Groups the executions of a run's steps. An execution that a retry of the run replaced is merged only with
@@ -176,21 +313,31 @@ fn grouped(run: &ExecutionRow, rows: Vec<Arc<ExecutionRow>>) -> Vec<Vec<Arc<Exec
 fn files_of(root: &ExecutionRow, groups: &[Vec<Arc<ExecutionRow>>]) -> Vec<ResultFile> {
     let mut files = Vec::new();
     for (group, rows) in groups.iter().enumerate() {
+        // Round 0 is that of the history.
+        let mut round = 1;
         for row in rows {
-            let source = Arc::new(CaseSource {
-                execution: row.id,
-                scheduled_at: root.scheduled_at,
-                step: row.step_name().map(Arc::from),
-                matrix: row.matrix_text().map(Arc::from),
-            });
+            let source = Arc::new(CaseSource { scheduled_at: root.scheduled_at, ..source_of(row) });
             for attempt in &row.attempts {
                 // The results are the last artifact of an attempt.
-                if let Some(view) =
-                    ArtifactView::of_attempt(row, attempt).pop_if(|view| is_results(&view.artifact))
+                if has_results(&attempt.artifacts)
+                    && let Some(view) = ArtifactView::of_attempt(row, attempt).pop()
                 {
-                    files.push(ResultFile { group, source: Arc::clone(&source), view });
+                    let attempt_of_run = if let Occurrence::Step { round, .. } = row.occurrence {
+                        round
+                    } else {
+                        attempt.number
+                    };
+                    files.push(ResultFile {
+                        group,
+                        round,
+                        attempt_of_run,
+                        source: Arc::clone(&source),
+                        view,
+                    });
                 }
+                round += usize::from(attempt.precedes_manual_retry);
             }
+            round += 1;
         }
     }
     files

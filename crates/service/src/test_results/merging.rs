@@ -25,6 +25,8 @@ pub struct CaseSource {
 pub struct MergedCase {
     /// Its name.
     pub name: String,
+    /// Its name after those of its suites, which identifies it in its step and matrix item.
+    pub full_name: String,
     /// Where it ran.
     pub source: Arc<CaseSource>,
     /// Its status after the last attempt that ran it.
@@ -44,6 +46,8 @@ pub struct ExecutionTests {
     pub cases: Vec<MergedCase>,
     /// Why the results may be incomplete.
     pub problems: Vec<String>,
+    /// Those of the problems that mean that results are missing.
+    pub gaps: Vec<String>,
 }
 
 impl ExecutionTests {
@@ -70,21 +74,37 @@ impl CaseSource {
     }
 }
 
-/// The cases of one execution, step or matrix item, while its attempts are added in order.
+/// The cases of one execution, step or matrix item, while its attempts are added in order. Each has
+/// the round in which it last ran.
 #[derive(Default)]
-pub(super) struct Merger(BTreeMap<String, MergedCase>);
+pub(super) struct Merger(BTreeMap<String, (MergedCase, usize)>);
 
 impl Merger {
-    pub(super) fn add(&mut self, source: &Arc<CaseSource>, cases: Vec<CaseResult>) {
-        for CaseResult { name, status, duration_ms, message } in cases {
-            let case = self.0.entry(name).or_insert_with(|| MergedCase {
-                name: String::new(),
-                source: Arc::clone(source),
-                status: CaseStatus::Skipped,
-                attempts: 0,
-                duration_ms: None,
-                message: None,
+    /// `round` counts the manual retries before the attempt.
+    pub(super) fn add(&mut self, source: &Arc<CaseSource>, round: usize, cases: Vec<CaseResult>) {
+        for CaseResult { name, full_name, status, duration_ms, message } in cases {
+            let key = full_name.unwrap_or_else(|| name.clone());
+            let (case, last_round) = self.0.entry(key).or_insert_with(|| {
+                (
+                    MergedCase {
+                        name,
+                        full_name: String::new(),
+                        source: Arc::clone(source),
+                        status: CaseStatus::Skipped,
+                        attempts: 0,
+                        duration_ms: None,
+                        message: None,
+                    },
+                    round,
+                )
             });
+            // Somebody may have fixed it before a manual retry, so that failure does not make it flaky.
+            if status != CaseStatus::Skipped
+                && std::mem::replace(last_round, round) < round
+                && case.status == CaseStatus::Failed
+            {
+                case.status = CaseStatus::Skipped;
+            }
             let before = case.status;
             case.status = before.followed_by(status);
             match status {
@@ -103,7 +123,12 @@ impl Merger {
         }
     }
 
+    /// Starts from the cases as the history has them, before any attempt is added.
+    pub(super) fn start_with(&mut self, case: MergedCase) {
+        self.0.insert(case.full_name.clone(), (case, 0));
+    }
+
     pub(super) fn finish(self) -> impl Iterator<Item = MergedCase> {
-        self.0.into_iter().map(|(name, case)| MergedCase { name, ..case })
+        self.0.into_iter().map(|(full_name, (case, _))| MergedCase { full_name, ..case })
     }
 }

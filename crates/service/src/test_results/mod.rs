@@ -1,21 +1,29 @@
-//! Test results: the cases of an execution, the history of a case, and the flakiest cases of a task.
+//! Test results: the cases of an execution, and their history over the runs of a task.
 //!
-//! Results are computed on request from the files that attempts stored, so they need no read model. Invariant:
-//! one request reads a bounded amount, and its `problems` name the results that it could not include. Does not
-//! contain: the parsing of reports, which the node that ran the attempt has done.
+//! The results of an execution are merged on request from the files that its attempts stored. When a run has ended,
+//! the leader also records them compactly in the event log, where they outlast those files. Invariant: one request
+//! reads a bounded amount, and its `problems` name the results that it could not include. Does not contain: the
+//! parsing of reports, which the node that received them has done.
 
+mod export;
 mod flakiness;
+mod history;
 mod loading;
 mod merging;
+mod recording;
+mod search;
 mod service;
+mod summaries;
 #[cfg(test)]
 mod tests;
+mod trend;
 
 pub use escapement_executor::junit::{CaseCounts, CaseStatus};
 
 pub use self::flakiness::{FlakyCase, FlakyCases};
 pub use self::merging::{CaseSource, ExecutionTests, MergedCase};
 pub use self::service::{CaseHistory, EXECUTIONS_DEFAULT, EXECUTIONS_MAX, has_junit};
+pub use self::trend::{CaseGroup, CaseTrend, NEW_FAILURE_RUNS, TestRun, TestTrend};
 
 crate::feature::feature_service! {
     /// Test results.

@@ -1,28 +1,31 @@
 //! Queries on test results.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::Action;
+use escapement_domain::test_history::has_results;
+use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::TestResultService;
-use super::flakiness::{FlakyCases, Ranking};
-use super::loading::{Budget, bounded, is_results};
+use super::flakiness::FlakyCases;
+use super::history::{History, RunSummary};
+use super::loading::{Budget, bounded};
 use super::merging::{ExecutionTests, MergedCase};
+use super::recording::Extent;
+use super::search::{NAMES_MAX, best_matches};
+use super::trend::{TestRun, TestTrend, Window};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::read_models::{ExecutionQuery, ExecutionRow, TimeWindow};
+use crate::read_models::{ExecutionQuery, ExecutionRow};
 
 /// The number of a task's latest executions that a query covers by default.
 pub const EXECUTIONS_DEFAULT: usize = 30;
 /// The most executions that a query can cover.
 pub const EXECUTIONS_MAX: usize = 500;
-/// Tasks of a report whose definitions are checked for `junit`.
-const REPORT_CANDIDATES_MAX: usize = 10_000;
-/// Tasks of a report whose results are read.
-const REPORT_TASKS_MAX: usize = 20;
-/// Cases that a report lists.
-const REPORT_CASES_MAX: usize = 10;
 
 /// The results of one case in a task's latest executions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,24 +41,26 @@ pub struct CaseHistory {
 /// Whether an action, or one of its steps, has `junit`.
 #[must_use]
 pub fn has_junit(action: &Action) -> bool {
-    action.leaves().any(|leaf| matches!(leaf, Action::Process(process) if process.junit.is_some()))
-}
-
-/// The executions that a query covered.
-struct Coverage {
-    executions: usize,
-    problems: Vec<String>,
+    action.leaves().any(|leaf| leaf.junit().is_some() || matches!(leaf, Action::Http(call) if call.junit))
 }
 
 impl<'a> TestResultService<'a> {
-    /// Whether an execution has test results, or is the run of a workflow that now has a step with `junit`.
+    /// Whether a task has `junit`, or has ever had results.
+    #[must_use]
+    pub fn has_results(self, caller: &Caller, task: TaskId) -> bool {
+        self.task_service().find_task(caller.tenant(), task).is_some_and(|task| {
+            task.activity.tests.is_some()
+                || task.definition.open_definition().is_ok_and(|it| has_junit(&it.action))
+        })
+    }
+
+    /// Whether an execution has test results, or is the run of a workflow whose task has.
     #[must_use]
     pub fn may_have_results(self, caller: &Caller, row: &ExecutionRow) -> bool {
-        if row.workflow.is_none() {
-            return row.attempts.iter().any(|attempt| attempt.artifacts.last().is_some_and(is_results));
+        match row.workflow {
+            Some(_) => self.has_results(caller, row.task),
+            None => row.attempts.iter().any(|attempt| has_results(&attempt.artifacts)),
         }
-        let task = self.task_service().find_task(caller.tenant(), row.task);
-        task.and_then(|task| task.definition.open_definition().ok()).is_some_and(|one| has_junit(&one.action))
     }
 
     /// Returns the test results of an execution, merged across its attempts. For a workflow run, these are
@@ -71,18 +76,15 @@ impl<'a> TestResultService<'a> {
     ) -> Result<ExecutionTests, ServiceError> {
         let row = self.execution_service().execution(caller, id).await?;
         let mut budget = self.budget(1);
-        let mut tests = self.load(&row, &mut budget).await?.unwrap_or_default();
+        let mut tests = self.load(caller.tenant(), &row, &mut budget).await?.unwrap_or_default();
         if self.may_have_results(caller, &row) {
             self.audit_service().note_execution_read(caller, &row, true);
         }
-        tests.problems = bounded(tests.problems);
-        if budget.is_exhausted {
-            tests.problems.push("there are more results than one request can read; some are left out".into());
-        }
+        budget.explain(&mut tests);
         Ok(tests)
     }
 
-    /// Returns the results of a case in a task's latest executions.
+    /// Returns the results of the cases with this name or full name in a task's latest executions.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -94,12 +96,69 @@ impl<'a> TestResultService<'a> {
         name: &str,
         executions: usize,
     ) -> Result<CaseHistory, ServiceError> {
-        let query = self.latest(caller, task, executions).await?;
-        let mut results = Vec::new();
-        let mut visit =
-            |cases: Vec<MergedCase>| results.extend(cases.into_iter().filter(|case| case.name == name));
-        let Coverage { executions, problems } = self.scan(caller, query, self.budget(1), &mut visit).await?;
-        Ok(CaseHistory { results, executions, problems })
+        self.history_of(caller, task, name, true, executions).await
+    }
+
+    /// As [`Self::case_history`], for the cases that match a part of a name, or the id that their runner prints.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn search_history(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        search: &str,
+        executions: usize,
+    ) -> Result<CaseHistory, ServiceError> {
+        self.history_of(caller, task, search, false, executions).await
+    }
+
+    #[boxed('a)]
+    async fn history_of(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        name: &str,
+        is_exact: bool,
+        executions: usize,
+    ) -> Result<CaseHistory, ServiceError> {
+        let (query, name) = (self.latest(caller, task, executions).await?, name.to_owned());
+        let find = move |window: Window| {
+            let names = window.history.cases.iter().map(|case| (case.name(), &*case.full_name));
+            let matches =
+                best_matches(&name, names.filter(|(own, full)| !is_exact || *own == name || *full == name));
+            let mut problems = window.problems.clone();
+            if matches.len() > NAMES_MAX {
+                problems.push(format!("{} cases match, and only {NAMES_MAX} are shown", matches.len()));
+            }
+            let names: BTreeSet<String> = matches.into_iter().take(NAMES_MAX).map(str::to_owned).collect();
+            let cases: Vec<_> =
+                window.history.cases.iter().filter(|case| names.contains(&*case.full_name)).collect();
+            let results =
+                |record| cases.iter().filter_map(|case| window.history.result(case, record)).collect();
+            let runs: Vec<(ExecutionId, Vec<MergedCase>)> = window
+                .records()
+                .rev()
+                .map(|record| (window.history.runs[record].id, results(record)))
+                .collect();
+            (names, runs, problems)
+        };
+        let (names, mut runs, problems) = self.over_window(caller, query, 1, find).await?;
+        // The history has approximate durations, so the files are used as far as they are at hand.
+        let mut budget = self.budget(4);
+        for (run, results) in runs.iter_mut().filter(|(_, results)| !results.is_empty()) {
+            let Ok(row) = self.execution_service().find_execution(caller, *run) else { break };
+            let tests = self.load_files(caller.tenant(), &row, None, &mut budget).await?;
+            let Some(tests) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted) else { break };
+            *results = tests.cases.into_iter().filter(|case| names.contains(&case.full_name)).collect();
+        }
+        let executions = runs.len();
+        Ok(CaseHistory {
+            results: runs.into_iter().flat_map(|(_, results)| results).collect(),
+            executions,
+            problems,
+        })
     }
 
     /// Returns the cases that were flaky in a task's latest executions.
@@ -114,54 +173,22 @@ impl<'a> TestResultService<'a> {
         executions: usize,
     ) -> Result<FlakyCases, ServiceError> {
         let query = self.latest(caller, task, executions).await?;
-        self.rank(caller, query, self.budget(1)).await
+        self.over_window(caller, query, 1, |window| FlakyCases::of(&window)).await
     }
 
-    /// The lines of a report on the flakiest cases of these tasks. Empty if none has test results.
-    pub(crate) async fn report_lines(
+    /// Returns the totals of a task's latest executions, and the cases that failed in any of them.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn trend(
         self,
         caller: &Caller,
-        tasks: &[TaskId],
-        (from, to): TimeWindow,
-    ) -> Result<Vec<String>, ServiceError> {
-        let mut tested = Vec::new();
-        for task in tasks.iter().take(REPORT_CANDIDATES_MAX) {
-            let found = self.task_service().find_task(caller.tenant(), *task);
-            let definition = found.and_then(|found| found.definition.open_definition().ok());
-            tested.extend(definition.filter(|one| has_junit(&one.action)).map(|one| (*task, one.name)));
-            tokio::task::coop::consume_budget().await;
-        }
-        let mut notes = Vec::new();
-        if tested.len() > REPORT_TASKS_MAX || (tasks.len() > REPORT_CANDIDATES_MAX && !tested.is_empty()) {
-            tested.truncate(REPORT_TASKS_MAX);
-            notes.push(format!("this covers only {} tasks; select others by label", tested.len()));
-        }
-        let parts = u32::try_from(tested.len()).unwrap_or(u32::MAX);
-        let (mut cases, mut executions) = (Vec::new(), 0);
-        for (task, name) in &tested {
-            let newest = ExecutionQuery::newest(EXECUTIONS_MAX);
-            let query = ExecutionQuery { task: Some(*task), from: Some(from), to: Some(to), ..newest };
-            let found = self.rank(caller, query, self.budget(parts)).await?;
-            executions += found.executions;
-            if !found.problems.is_empty() || found.executions == EXECUTIONS_MAX {
-                notes.push(format!(
-                    "{name}: the results are incomplete; {} executions were read",
-                    found.executions
-                ));
-            }
-            cases.extend(found.cases.into_iter().take(REPORT_CASES_MAX).map(|case| (name, case)));
-        }
-        cases.sort_by_key(|(_, case)| std::cmp::Reverse((case.flaky, case.failed)));
-        let mut lines = Vec::new();
-        for (task, case) in cases.iter().take(REPORT_CASES_MAX) {
-            let name = case.name.replace(char::is_control, " ");
-            let (flaky, results, failed) = (case.flaky, case.results, case.failed);
-            lines.push(format!("{task}: {name}: flaky in {flaky} of {results} results, failed in {failed}"));
-        }
-        if lines.is_empty() && executions > 0 {
-            lines.push("no test case was flaky".into());
-        }
-        Ok([lines, notes].concat())
+        task: TaskId,
+        executions: usize,
+    ) -> Result<TestTrend, ServiceError> {
+        let query = self.latest(caller, task, executions).await?;
+        self.over_window(caller, query, 1, |window| window.trend()).await
     }
 
     fn budget(self, parts: u32) -> Budget {
@@ -178,49 +205,114 @@ impl<'a> TestResultService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         self.access_service().require_readable(caller, task)?;
-        self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
         Ok(ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(executions.min(EXECUTIONS_MAX)) })
     }
 
-    async fn rank(
+    /// Computes something from the runs of a query, on another thread. `parts` share one request's budget.
+    pub(super) async fn over_window<T: Send + 'static>(
         self,
         caller: &Caller,
         query: ExecutionQuery,
-        budget: Budget,
-    ) -> Result<FlakyCases, ServiceError> {
-        let mut ranking = Ranking::default();
-        let Coverage { executions, problems } =
-            self.scan(caller, query, budget, &mut |cases| ranking.add(cases)).await?;
-        Ok(FlakyCases { cases: ranking.finish(), executions, problems })
+        parts: u32,
+        compute: impl FnOnce(Window) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let window = self.window(caller, query, self.budget(parts)).await?;
+        Ok(self.compute(caller, move || compute(window)).await)
     }
 
-    /// Visits the cases of each execution of a query, newest first.
-    async fn scan(
+    /// The history of a query's runs. Those that it lacks are added from their files.
+    #[boxed('a)]
+    async fn window(
         self,
         caller: &Caller,
         query: ExecutionQuery,
         mut budget: Budget,
-        visit: &mut (dyn FnMut(Vec<MergedCase>) + Send),
-    ) -> Result<Coverage, ServiceError> {
+    ) -> Result<Window, ServiceError> {
+        let task = query.task.and_then(|task| self.task_service().find_task(caller.tenant(), task));
+        let task = task.ok_or(ServiceError::NoSuchTask)?;
+        let (tenant, head) = (task.tenant, self.head(task.tenant, task.id));
         // The callers have already caught up with the leader.
         let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
-        let rows = self.execution_service().latest_executions(caller, query, query.limit).await?;
-        let (mut executions, mut problems) = (0, Vec::new());
-        for row in rows.iter().take(query.limit) {
-            let tests = self.load(row, &mut budget).await?;
+        self.await_history(Consistency::Local).await?;
+        let mut rows = self.execution_service().latest_executions(caller, query, query.limit).await?;
+        rows.truncate(query.limit);
+        let (mut unrecorded, mut problems) = (Vec::new(), Vec::new());
+        // Runs without a number ran before there was a history.
+        for row in rows
+            .iter()
+            .filter(|row| row.attempt > 0 && (row.number.is_none() || head.unrecorded.contains_key(&row.id)))
+        {
+            let tests = self.load(caller.tenant(), row, &mut budget).await?;
             // Without its later attempts, a flaky case would count as failed.
             if budget.is_exhausted {
+                problems
+                    .push("there are more results than one request can read; older ones are left out".into());
                 break;
             }
-            let Some(tests) = tests else { continue };
-            executions += 1;
-            problems.extend(tests.problems.iter().map(|problem| format!("execution {}: {problem}", row.id)));
-            visit(tests.cases);
+            unrecorded.extend(tests.map(|tests| (RunSummary::of(row, &tests, self.now()), tests.cases)));
         }
-        let mut problems = bounded(problems);
-        if budget.is_exhausted {
-            problems.push("there are more results than one request can read; older ones are left out".into());
-        }
-        Ok(Coverage { executions, problems })
+        let (now, extent) =
+            (self.now(), Extent { runs: query.limit + 1, since: query.from.unwrap_or(Timestamp::MIN) });
+        let is_exhausted = budget.is_exhausted;
+        let fold = move |service: &crate::Service| {
+            let (mut history, is_cut) =
+                service.test_result_service().read_history(tenant, head.last, extent)?;
+            problems.extend(
+                is_cut.then(|| "the history is too large for one request; older runs are left out".into()),
+            );
+            for (summary, cases) in unrecorded.into_iter().rev() {
+                history.apply(history.next_record(summary, &cases));
+            }
+            let runs = runs_of(&history, &rows, query, now);
+            for run in runs.iter().rev().filter_map(|(_, record)| history.runs.get((*record)?)) {
+                problems
+                    .extend(run.problems.iter().map(|problem| format!("execution {}: {problem}", run.id)));
+            }
+            Ok(Window { history, runs, problems: bounded(problems), is_cut: is_cut || is_exhausted })
+        };
+        self.offload(caller.tenant(), fold).await
     }
+}
+
+/// The latest runs of a query: those with results, and those that ended without any.
+fn runs_of(
+    history: &History,
+    rows: &[Arc<ExecutionRow>],
+    query: ExecutionQuery,
+    now: Timestamp,
+) -> Vec<(TestRun, Option<usize>)> {
+    let run = |it: &RunSummary, counts, is_retained| {
+        let RunSummary { id, number, scheduled_at, status, duration, .. } = *it;
+        TestRun {
+            id,
+            number,
+            title: it.title.clone(),
+            scheduled_at,
+            status,
+            duration,
+            counts,
+            is_incomplete: !it.gaps.is_empty(),
+            is_retained,
+        }
+    };
+    let mut runs = BTreeMap::new();
+    for record in history.latest_records() {
+        let it = &history.runs[record];
+        let range = query.from.unwrap_or(Timestamp::MIN)..query.to.unwrap_or(Timestamp(i64::MAX));
+        if range.contains(&it.scheduled_at) && query.before.is_none_or(|before| it.id < before) {
+            runs.insert(it.id, (run(it, Some(it.counts()), false), Some(record)));
+        }
+    }
+    for row in rows.iter().filter(|row| row.attempt > 0) {
+        let own = RunSummary::of(row, &ExecutionTests::default(), now);
+        match runs.get_mut(&row.id) {
+            Some((known, _)) => {
+                *known = TestRun { is_incomplete: known.is_incomplete, ..run(&own, known.counts, true) }
+            }
+            None if row.status.is_final() => drop(runs.insert(row.id, (run(&own, None, true), None))),
+            None => {}
+        }
+    }
+    let skipped = runs.len().saturating_sub(query.limit);
+    runs.into_values().skip(skipped).collect()
 }

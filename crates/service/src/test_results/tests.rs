@@ -1,29 +1,38 @@
-//! Merging attempts, and ranking cases.
+//! Merging attempts, and the history of cases.
 
 use std::sync::Arc;
 
+use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::junit::CaseResult;
 
 use super::CaseStatus::{self, Failed, Flaky, Passed, Skipped};
-use super::flakiness::Ranking;
+use super::history::{History, RunRecord, RunSummary};
 use super::merging::Merger;
-use super::{CaseSource, MergedCase};
+use super::search::best_matches;
+use super::trend::{flaky_runs, group_of};
+use super::{CaseGroup, CaseSource, ExecutionTests, MergedCase};
 
 /// Merges the attempts of one execution. Each message is the number of its attempt.
 fn merged(execution: u128, attempts: &[&[(&str, CaseStatus)]]) -> Vec<MergedCase> {
+    merged_with_retry(execution, attempts, u64::MAX)
+}
+
+/// A manual retry follows the attempt `last`.
+fn merged_with_retry(execution: u128, attempts: &[&[(&str, CaseStatus)]], last: u64) -> Vec<MergedCase> {
     let execution = ExecutionId(execution);
     let source = Arc::new(CaseSource { execution, scheduled_at: Timestamp(0), step: None, matrix: None });
     let mut merger = Merger::default();
     for (number, cases) in (1..).zip(attempts) {
         let result = |&(name, status): &(&str, CaseStatus)| CaseResult {
             name: name.into(),
+            full_name: None,
             status,
             duration_ms: Some(number),
             message: (status != Passed).then(|| number.to_string()),
         };
-        merger.add(&source, cases.iter().map(result).collect());
+        merger.add(&source, usize::from(number > last), cases.iter().map(result).collect());
     }
     merger.finish().collect()
 }
@@ -51,16 +60,145 @@ fn a_case_keeps_its_result_until_it_runs_again() {
 }
 
 #[test]
-fn cases_are_ranked_by_how_often_they_were_flaky() {
-    let mut ranking = Ranking::default();
-    ranking
-        .add(merged(3, &[&[("once", Failed), ("twice", Failed), ("broken", Failed)], &[("twice", Passed)]]));
-    ranking.add(merged(2, &[&[("once", Flaky), ("twice", Flaky), ("stable", Passed)]]));
-    ranking.add(merged(1, &[&[("once", Skipped), ("twice", Passed)]]));
-    let ranked = ranking.finish();
-    let rows: Vec<_> = ranked
-        .iter()
-        .map(|case| (&*case.name, case.flaky, case.failed, case.results, case.last.execution.0))
-        .collect();
-    assert_eq!(rows, [("twice", 2, 0, 3, 3), ("once", 1, 1, 2, 2)]);
+fn a_case_that_passes_after_a_manual_retry_is_not_flaky() {
+    let first = [("fixed", Failed), ("flaky", Failed), ("left", Failed)];
+    let cases =
+        merged_with_retry(1, &[&first, &[("fixed", Passed), ("flaky", Failed)], &[("flaky", Passed)]], 1);
+    let cases: Vec<_> = cases.iter().map(|case| (case.status, case.message.as_deref())).collect();
+    assert_eq!(cases, [(Passed, None), (Flaky, Some("2")), (Failed, Some("1"))]);
+}
+
+fn results(marks: &str) -> Vec<Option<CaseStatus>> {
+    marks.chars().map(|mark| "F~.s".find(mark).map(|at| CaseStatus::ALL[at])).collect()
+}
+
+#[test]
+fn cases_are_grouped_by_their_latest_results() {
+    use CaseGroup::{Fixed, NewlyFailing, StillFailing};
+    for (marks, expected) in [
+        ("....", None),
+        ("...F", Some((NewlyFailing, 3))),
+        (".~.F-F", Some((NewlyFailing, 3))),
+        (".FFFFFFFF", Some((StillFailing, 1))),
+        (".FF..", Some((Fixed, 3))),
+        ("F..F.", Some((CaseGroup::Flaky, 3))),
+        (".F.F", Some((CaseGroup::Flaky, 3))),
+        (".F.FFF", Some((NewlyFailing, 3))),
+        (".~..", Some((CaseGroup::Flaky, 1))),
+        (".F............F.", Some((Fixed, 15))),
+        ("..Fs", None),
+        ("F-------", None),
+    ] {
+        assert_eq!(group_of(&results(marks)), expected, "{marks}");
+    }
+    assert_eq!(flaky_runs(&results("F..F.~")), [0, 3, 5].into());
+}
+
+/// Records a run as the leader does, and returns the stored bytes.
+fn record(history: &mut History, day: i64, mut cases: Vec<MergedCase>) -> (bool, usize) {
+    cases.sort_by_key(|case| case.status);
+    let (id, scheduled_at) = (ExecutionId(day.unsigned_abs().into()), Timestamp(day * 86_400_000));
+    let (number, title, duration, counts, problems, gaps, attempts) = Default::default();
+    let summary = RunSummary {
+        id,
+        number,
+        title,
+        scheduled_at,
+        status: Status::Failed,
+        duration,
+        counts,
+        problems,
+        gaps,
+        attempts,
+    };
+    let stored = history.next_record(summary, &cases).compress();
+    let record = RunRecord::decompress(&stored).expect("readable");
+    let is_base = record.is_base;
+    history.apply(record);
+    (is_base, stored.len())
+}
+
+#[test]
+fn the_history_returns_each_runs_outcomes_and_stores_only_changes() {
+    let names: Vec<String> =
+        (0..2_000).map(|number| format!("suite::case_{}", number * 7_919 % 10_007)).collect();
+    let status = |day: usize, case: usize| match (case * 31 + day * 17) % 500 {
+        0 => None,
+        1 => Some(Failed),
+        2 => Some(Skipped),
+        _ => (case < 1_900 + day).then_some(Passed),
+    };
+    let (mut history, mut stored) = (History::default(), Vec::new());
+    for day in 0..40_u8 {
+        let cases =
+            names.iter().enumerate().filter_map(|(at, name)| Some((&**name, status(day.into(), at)?)));
+        stored.push(record(&mut history, day.into(), merged(1, &[&cases.collect::<Vec<_>>()])));
+    }
+    for (at, name) in names.iter().enumerate() {
+        let case = history.cases.iter().find(|case| *case.full_name == **name);
+        for day in 0..40 {
+            assert_eq!(
+                case.and_then(|case| history.result(case, day)).map(|it| it.status),
+                status(day, at),
+                "{name} {day}"
+            );
+        }
+    }
+    let bases: Vec<usize> = (0..40).filter(|day| stored[*day].0).collect();
+    assert_eq!(bases, [0, 30]);
+    assert!(stored.iter().all(|(is_base, bytes)| *is_base || bytes * 15 < stored[0].1), "{stored:?}");
+}
+
+#[test]
+fn a_duration_is_stored_again_only_if_it_has_clearly_changed() {
+    let mut history = History::default();
+    for (day, millis) in (0..).zip([900, 1_100, 2_000]) {
+        let case = MergedCase { duration_ms: Some(millis), ..merged(1, &[&[("a", Passed)]]).remove(0) };
+        record(&mut history, day, vec![case]);
+    }
+    let stored = [0, 1, 2].map(|run| history.result(&history.cases[0], run).and_then(|it| it.duration_ms));
+    assert_eq!(stored, [900, 900, 2_000].map(Some));
+}
+
+#[test]
+fn a_case_is_found_by_a_part_of_its_name_and_by_the_id_of_its_runner() {
+    let pytest = "tests.test_shop.Cart::test_pay[card]";
+    let names = [
+        pytest,
+        "tests.test_shop::test_pay",
+        "tests.test_shop::test_pay_later",
+        "com.x.CartTest::adds",
+        "login > works",
+    ];
+    for (query, expected) in [
+        ("tests/test_shop.py::Cart::test_pay[card]", &[0][..]),
+        ("tests/test_shop.py::test_pay", &[1]),
+        ("tests.test_shop::test_pay", &[1]),
+        ("PAY", &[0, 1, 2]),
+        ("CartTest#adds", &[3]),
+        ("adds(com.x.CartTest)", &[3]),
+        ("login › works", &[4]),
+        ("absent", &[]),
+    ] {
+        let found = best_matches(query, names.into_iter().map(|name| (name, name)));
+        assert_eq!(found, expected.iter().map(|at| names[*at]).collect(), "{query}");
+    }
+}
+
+#[test]
+fn an_export_keeps_any_text_inside_its_element() {
+    let mut cases = merged(1, &[&[("a::b[x::y]", Failed), ("c", Flaky)]]);
+    (cases[0].message, cases[1].full_name) = (Some("<\u{1b}&\n\"".into()), "login > c".into());
+    let xml = ExecutionTests { cases, problems: vec!["-->".into()], gaps: vec!["no report".into()] }
+        .to_junit("nightly");
+    for expected in [
+        "<testsuites tests=\"3\" failures=\"1\" errors=\"1\"",
+        "<error message=\"no report\"/>",
+        "<testsuite name=\"login\" tests=\"1\" failures=\"0\"",
+        "classname=\"a\" name=\"b[x::y]\" time=\"0.001\"><failure message=\"&#60;\u{fffd}&#38;\">",
+        "<flakyFailure ",
+    ] {
+        assert!(xml.contains(expected), "{expected} in {xml}");
+    }
+    assert_eq!(xml.matches("-->").count(), 1);
 }

@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 
 use super::WorkerService;
 use super::leasing::{LeaseExtension, ProgressReport};
+use crate::agents::gateway::{Delivered, Delivery};
 use crate::caller::{Caller, Consistency};
 use crate::consistency::CONSISTENCY_TIMEOUT;
 use crate::error::ServiceError;
@@ -115,9 +116,51 @@ impl<'a> WorkerService<'a> {
         token: LeaseToken,
         outcome: AttemptOutcome,
     ) -> Result<(Arc<ExecutionRow>, Caller), ServiceError> {
+        self.target_completes_with(correlation_id, execution, token, outcome, None).await
+    }
+
+    /// Starts receiving the files of a target; `None` if the token's attempt is not running.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn begin_target_delivery(
+        self,
+        execution: ExecutionId,
+        token: LeaseToken,
+    ) -> Result<Option<Delivery>, ServiceError> {
+        match self.deliver_heartbeat(execution, token).await {
+            Err(ServiceError::Rejected(Rejection::StaleLease)) => Ok(None),
+            status => {
+                status?;
+                self.barrier().await?;
+                self.agent_service().begin_delivery(execution, token.fencing).await
+            }
+        }
+    }
+
+    /// As [`Self::target_completes`], with files.
+    ///
+    /// # Errors
+    /// As that method.
+    #[boxed('a)]
+    pub async fn target_completes_with(
+        self,
+        correlation_id: Arc<str>,
+        execution: ExecutionId,
+        token: LeaseToken,
+        outcome: AttemptOutcome,
+        delivery: Option<Delivery>,
+    ) -> Result<(Arc<ExecutionRow>, Caller), ServiceError> {
+        let (message, _turn) = match delivery {
+            None => (CallbackMessage::Ended(outcome.clone()), None),
+            Some(delivery) => {
+                let Delivered { outcome: judged, artifacts, turn } = delivery.finish(outcome.clone()).await;
+                (CallbackMessage::delivered(&outcome, judged, artifacts), Some(turn))
+            }
+        };
         let timed_out = matches!(&outcome, AttemptOutcome::Failed(of) if of.class == FailureClass::TimedOut);
-        let (response, applied) =
-            self.deliver_callback(execution, token, CallbackMessage::Ended(outcome.clone())).await?;
+        let (response, applied) = self.deliver_callback(execution, token, message).await?;
         let caller = match response {
             CallbackResponse::Told(status) | CallbackResponse::Progress { told: status, .. } => {
                 target(status.tenant, correlation_id)

@@ -9,6 +9,7 @@ use std::time::Duration;
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Intent};
 use escapement_actors::queue_watch::Ticket;
 use escapement_boxed::boxed;
+use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Execution;
@@ -23,6 +24,7 @@ use escapement_security::Permission;
 use futures::future::try_join_all;
 
 use super::WorkerService;
+use crate::agents::gateway::{Delivered, Delivery};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionRow, HistoryError};
@@ -397,14 +399,57 @@ impl<'a> WorkerService<'a> {
         token: u64,
         outcome: AttemptOutcome,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
+        self.complete_attempt_with(caller, execution, token, outcome, None).await
+    }
+
+    /// Starts receiving the files of a leased attempt; `None` if the caller does not hold it.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn begin_delivery(
+        self,
+        caller: &Caller,
+        execution: ExecutionId,
+        token: u64,
+    ) -> Result<Option<Delivery>, ServiceError> {
+        caller.may(Permission::Work)?;
+        self.barrier().await?;
+        let is_leased = self.deps.machine.read(|replica| {
+            let open = replica
+                .execution(execution)
+                .filter(|it| Some(it.tenant) == replica.tenant_number(caller.tenant()));
+            open.and_then(|open| open.grant()).is_some_and(|grant| grant.token == token && grant.is_leased())
+        });
+        if is_leased { self.agent_service().begin_delivery(execution, token).await } else { Ok(None) }
+    }
+
+    /// As [`Self::complete_attempt`], with files.
+    ///
+    /// # Errors
+    /// As that method.
+    #[boxed('a)]
+    pub async fn complete_attempt_with(
+        self,
+        caller: &Caller,
+        execution: ExecutionId,
+        token: u64,
+        outcome: AttemptOutcome,
+        delivery: Option<Delivery>,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
         caller.may(Permission::Work)?;
         let task = self.held_task(caller, execution).await?;
-        self.submit_for_execution(
-            caller,
-            execution,
-            Intent::OfTask(task, Request::CompleteAttempt { execution, token, outcome }),
-        )
-        .await
+        let (request, _turn) = match delivery {
+            None => (Request::CompleteAttempt { execution, token, outcome }, None),
+            Some(delivery) => {
+                let Delivered { outcome, artifacts, turn } = delivery.finish(outcome).await;
+                (
+                    Request::CompleteWithArtifacts(Box::new((execution, token, outcome, artifacts)), Since),
+                    Some(turn),
+                )
+            }
+        };
+        self.submit_for_execution(caller, execution, Intent::OfTask(task, request)).await
     }
 
     async fn submit_for_execution(

@@ -2,6 +2,7 @@
 
 pub mod approval_input;
 pub mod approvals;
+mod failed_cases;
 pub mod publication_input;
 pub(crate) mod publications;
 pub mod runs;

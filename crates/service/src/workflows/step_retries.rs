@@ -14,7 +14,7 @@ use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_
 use escapement_domain::response::Rejection;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::{KeptStep, Plan, RecalledWorkflow, RetryFrom};
-use escapement_formats::json::{ValidationError, read, request_body, shown, suggestion};
+use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 
 use super::WorkflowService;
@@ -35,6 +35,8 @@ request_body! {
     pub struct RunRetry("a retry of a run") {
         /// The step to repeat, with all that follow it. Without it, the run continues from what failed.
         from: Option<String> = optional(read::line(NAME_BYTES_MAX)),
+        /// Whether each step and matrix item that failed repeats only its failed test cases. Default: false.
+        failed_cases: Option<bool> = optional(Field::boolean),
     }
 }
 
@@ -112,7 +114,7 @@ impl<'a> WorkflowService<'a> {
         Ok((!continues).then_some(RetryFrom { step: position, is_forced: is_skipped }))
     }
 
-    async fn step_named(self, run: &ExecutionRow, name: &str) -> Result<RetryFrom, ServiceError> {
+    pub(super) async fn step_named(self, run: &ExecutionRow, name: &str) -> Result<RetryFrom, ServiceError> {
         let invalid = |detail: String| ServiceError::Invalid {
             faults: vec![ValidationError { pointer: "/from".into(), detail }],
         };
@@ -144,6 +146,17 @@ impl<'a> WorkflowService<'a> {
             Ok(from) => self.workflow_reopening(caller, run, from, as_of).await,
             Err(refusal) => Err(refusal),
         };
+        self.reopen(caller, run, prepared, as_of).await
+    }
+
+    #[boxed('a)]
+    pub(super) async fn reopen(
+        self,
+        caller: &Caller,
+        run: &ExecutionRow,
+        prepared: Result<Reopening, ServiceError>,
+        as_of: u64,
+    ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let (request, refusal) = match prepared {
             Ok(request) => (request, None),
             // A retry repeated with its idempotency key gets its original response. With a new key, the state
@@ -160,7 +173,7 @@ impl<'a> WorkflowService<'a> {
         }
     }
 
-    async fn workflow_reopening(
+    pub(super) async fn workflow_reopening(
         self,
         caller: &Caller,
         run: &ExecutionRow,
@@ -293,7 +306,7 @@ fn definition_is_gone(run: &ExecutionRow) -> ServiceError {
     ServiceError::Unprepared { reason }
 }
 
-fn check_size(bytes: usize) -> Result<(), ServiceError> {
+pub(super) fn check_size(bytes: usize) -> Result<(), ServiceError> {
     if bytes <= RETRY_BYTES_MAX {
         return Ok(());
     }
@@ -349,6 +362,8 @@ fn ended_steps(
             results: results(own.chain(counted).filter(|_| is_read)),
             hosts: hosts.into_iter().flat_map(|by_item| by_item.values().cloned()).collect(),
             calls: Vec::new(),
+            retry_items: Vec::new(),
+            matrix: None,
         }
     };
     ended.into_iter().map(recalled).collect()

@@ -7,6 +7,7 @@
 //! - *run-status*: every run ends, after its steps, and with the status that they give it.
 //! - *call*, *run-number*: see [`calls`].
 //! - *quota*: steps wait at their tenant's quota of open executions.
+//! - *tests-recorded*: see [`test_history`].
 //!
 //! The model takes nothing from what the state machine says that a retry keeps.
 
@@ -14,6 +15,7 @@ mod calls;
 mod coverage;
 mod model;
 mod quota;
+mod test_history;
 
 use std::collections::BTreeMap;
 
@@ -60,9 +62,12 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut checker = Checker::default();
     let mut quotas = quota::QuotaChecker::default();
     let mut calls = calls::CallChecker::default();
+    let mut history = test_history::HistoryChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        if let Err((invariant, why)) = checker.read(record).and(quotas.read(record)).and(calls.read(record)) {
+        if let Err((invariant, why)) =
+            checker.read(record).and(quotas.read(record)).and(calls.read(record)).and(history.read(record))
+        {
             let (name, sequence) = (record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail: format!("{name} in record {sequence}: {why}") });
         }
@@ -71,6 +76,8 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     found.extend(
         open.map(|(id, _)| Violation { invariant: "run-status", detail: format!("run {id} never ended") }),
     );
+    let unrecorded = history.unrecorded().map(|run| format!("the results of run {run} were never recorded"));
+    found.extend(unrecorded.map(|detail| Violation { invariant: "tests-recorded", detail }));
     found
 }
 

@@ -295,6 +295,8 @@ fn a_retry_repeats_only_the_failed_hosts_of_the_first_set() {
         results: Vec::new(),
         hosts,
         calls: Vec::new(),
+        retry_items: Vec::new(),
+        matrix: None,
     };
     let recalled = RecalledWorkflow {
         version: 1,

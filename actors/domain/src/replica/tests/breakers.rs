@@ -17,6 +17,7 @@ fn guarded(attempts: u32) -> Definition {
         headers: std::collections::BTreeMap::new(),
         body: None,
         completion: Completion::Response,
+        junit: false,
     };
     Definition {
         action: Action::Http(call),

@@ -84,6 +84,7 @@ fn at_most_once_does_not_retry_an_unknown_outcome() {
         headers: std::collections::BTreeMap::new(),
         body: None,
         completion: Completion::Response,
+        junit: false,
     });
     let program = Action::Process(ProcessAction::new("/bin/true"));
     let status = of_class(FailureClass::HttpStatus(503));

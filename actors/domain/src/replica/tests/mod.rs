@@ -51,6 +51,7 @@ mod search;
 mod security;
 mod shards;
 mod tenants;
+mod test_histories;
 mod timers;
 mod unattended;
 mod window;

@@ -171,6 +171,8 @@ fn kept(step: u16, status: Status) -> KeptStep {
         results: Vec::new(),
         hosts: Vec::new(),
         calls: Vec::new(),
+        retry_items: Vec::new(),
+        matrix: None,
     }
 }
 

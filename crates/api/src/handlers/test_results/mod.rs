@@ -1,8 +1,11 @@
 //! Handlers for test results.
 
 use actix_web::HttpResponse;
+use actix_web::http::header::CONTENT_DISPOSITION;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestHistory, TestResults, TestStatus};
-use escapement_service::test_results::{CaseStatus, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
+use escapement_responses::test_trend::{TestGroup, TestTrend};
+use escapement_service::Caller;
+use escapement_service::test_results::{CaseGroup, CaseStatus, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{ExecutionInPath, Paging, ReadConsistency, TaskInPath};
@@ -33,11 +36,10 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let status = status(&mut parameters);
     let limit = parameters.limit();
     let listing = Listing::new("tests", caller.tenant()).filtered(&format!("{id} {status:?}"));
-    let start = parameters.cursor(|text| usize::try_from(u64::from_be_bytes(listing.position(text)?)).ok());
+    let start = start(&mut parameters, &listing);
     parameters.finish()?;
     let tests = call.service.test_result_service().execution_tests(&caller, id).await?;
     let counts = tests.counts().into();
-    let start = start.unwrap_or(0);
     let mut cases =
         tests.cases.into_iter().filter(|case| status.is_none_or(|only| only == case.status)).skip(start);
     let items = cases.by_ref().take(limit).map(TestCase::from).collect();
@@ -50,7 +52,8 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     get, path = "/api/scheduled-tasks/{id}/tests/history", operation_id = "get_test_history", tag = "tasks",
     params(
         TaskInPath,
-        ("case" = String, Query, description = "The case's name"),
+        ("case" = Option<String>, Query, description = "The case's name or full name. Either this or `search` is required"),
+        ("search" = Option<String>, Query, description = "A part of the name, or the id that the runner prints; up to 20 cases match"),
         ("executions" = Option<u32>, Query, description = "How many of the latest executions to read, 1 to 500 (default 30)"),
         ReadConsistency,
     ),
@@ -63,13 +66,19 @@ pub(crate) async fn history(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let task = call.task()?;
-    let name = parameters.text("case").unwrap_or_default();
-    if name.is_empty() {
-        parameters.refuse("case", "`case` is required: the name of a test case");
+    let [name, search] = ["case", "search"].map(|name| parameters.text(name).unwrap_or_default());
+    if name.is_empty() == search.is_empty() {
+        parameters.refuse(
+            "case",
+            "either `case` or `search` is required: the name of a test case, or a part of it",
+        );
     }
     let executions = executions(&mut parameters);
     parameters.finish()?;
-    let history = call.service.test_result_service().case_history(&caller, task, &name, executions).await?;
+    let history = match call.service.test_result_service() {
+        tests if name.is_empty() => tests.search_history(&caller, task, &search, executions).await?,
+        tests => tests.case_history(&caller, task, &name, executions).await?,
+    };
     Ok(HttpResponse::Ok().json(TestHistory::from(history)))
 }
 
@@ -96,6 +105,73 @@ pub(crate) async fn flaky(call: Call) -> HandlerResult {
     parameters.finish()?;
     let found = call.service.test_result_service().flaky_cases(&caller, task, executions).await?;
     Ok(HttpResponse::Ok().json(FlakyTests::of(found, limit)))
+}
+
+/// Returns the totals of a task's latest executions, and the cases that failed in any of them, by group.
+#[utoipa::path(
+    get, path = "/api/scheduled-tasks/{id}/tests/trend", operation_id = "get_test_trend", tag = "tasks",
+    params(
+        TaskInPath,
+        ("executions" = Option<u32>, Query, description = "How many of the latest executions to read, 1 to 500 (default 30)"),
+        ("group" = Option<TestGroup>, Query, description = "Only the cases of this group"),
+        Paging,
+        ReadConsistency,
+    ),
+    responses(
+        (status = 200, description = "The runs, and a page of cases", body = TestTrend),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn trend(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let task = call.task()?;
+    let (executions, group, limit) =
+        (executions(&mut parameters), group(&mut parameters), parameters.limit());
+    let listing = Listing::new("trend", caller.tenant()).filtered(&format!("{task} {executions} {group:?}"));
+    let start = start(&mut parameters, &listing);
+    parameters.finish()?;
+    let trend = call.service.test_result_service().trend(&caller, task, executions).await?;
+    let mut cases = trend.cases.iter().filter(|case| group.is_none_or(|only| only == case.group)).skip(start);
+    let items = cases.by_ref().take(limit).map(Into::into).collect();
+    let next_cursor = cases.next().map(|_| listing.cursor(&((start + limit) as u64).to_be_bytes()));
+    Ok(HttpResponse::Ok().json(TestTrend::of(&trend, items, next_cursor)))
+}
+
+/// Returns the merged results of an execution or a workflow run as one `JUnit` XML report.
+#[utoipa::path(
+    get, path = "/api/executions/{id}/tests/export", operation_id = "export_execution_tests", tag = "executions",
+    params(ExecutionInPath, ReadConsistency),
+    responses(
+        (status = 200, description = "The report", body = String, content_type = "application/xml"),
+        (status = 404, description = "Not found"),
+    )
+)]
+pub(crate) async fn export(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    respond_with_report(&call, &caller).await
+}
+
+/// The merged report of the execution that the path names, as an attachment.
+pub async fn respond_with_report(call: &Call, caller: &Caller) -> HandlerResult {
+    let row = call.service.execution_service().execution(caller, call.execution()?).await?;
+    let tests = call.service.test_result_service().execution_tests(caller, row.id).await?;
+    let name = call.service.workflow_service().task_name(caller.tenant(), row.task).unwrap_or_default();
+    let report = call.service.compute(caller, move || tests.to_junit(&name)).await;
+    let disposition = (CONTENT_DISPOSITION, format!("attachment; filename=\"tests-{}.xml\"", row.id));
+    Ok(HttpResponse::Ok().content_type("application/xml").insert_header(disposition).body(report))
+}
+
+/// Consumes `cursor`, which has the position of the first case.
+fn start(parameters: &mut Parameters, listing: &Listing) -> usize {
+    parameters.cursor(|text| usize::try_from(u64::from_be_bytes(listing.position(text)?)).ok()).unwrap_or(0)
+}
+
+/// Consumes `group`.
+pub fn group(parameters: &mut Parameters) -> Option<CaseGroup> {
+    parameters.choice("group", &CaseGroup::ALL.map(|group| (group.name(), group)))
 }
 
 /// Consumes `status`.

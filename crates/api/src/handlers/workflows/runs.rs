@@ -106,7 +106,7 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
     responses(
         (status = 202, description = "The run continues", body = Run),
         (status = 404, description = "Not found"),
-        (status = 409, description = "The run has not ended, no step failed, or its history is incomplete"),
+        (status = 409, description = "The run has not ended, no step failed, or its history or its failed cases are not known"),
         (status = 422, description = "`from` is not a step of the run"),
     )
 )]
@@ -115,10 +115,13 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let node = call.content(&body)?.filter(|node| node.shape() != Shape::Null);
     let retry =
         node.map(|node| read::document(node, RunRetry::read)).transpose().map_err(Problem::invalid)?;
-    let from = retry.and_then(|retry| retry.from);
+    let (from, failed_cases) = retry.map_or((None, false), |it| (it.from, it.failed_cases == Some(true)));
     // An empty body and `{}` are the same request for an idempotency key.
-    let caller = call.writer(node.filter(|_| from.is_some()))?;
-    let run = call.service.workflow_service().retry_whole_run(&caller, call.run()?, from.as_deref()).await?;
+    let caller = call.writer(node.filter(|_| from.is_some() || failed_cases))?;
+    let run = match (call.service.workflow_service(), call.run()?) {
+        (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,
+        (workflows, id) => workflows.retry_whole_run(&caller, id, from.as_deref()).await?,
+    };
     Ok(accepted(&caller, run))
 }
 

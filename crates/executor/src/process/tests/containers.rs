@@ -292,6 +292,13 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     let kept =
         start(host.path(), keeping, Span::minutes(1), CancellationToken::new()).0.await.unwrap().artifacts;
     assert_eq!(Vec::from_iter(kept.iter().map(|file| (&*file.path, file.bytes))), [("a.txt", 5)]);
+    let report = "echo '<testsuite><testcase name=\"a\"><failure/></testcase></testsuite>' > $ESCAPEMENT_OUTPUT_DIR/r.xml";
+    let (end, _) =
+        finish(host.path(), ContainerAction { junit: Some("*.xml".into()), ..container(report) }).await;
+    assert!(
+        matches!(&end, AttemptEnd::Failed(it) if it.failed_items.as_deref() == Some(r#"["a"]"#)),
+        "{end:?}"
+    );
     let timeout = Span::seconds(3);
     let (running, _) = start(host.path(), container("busybox sleep 100"), timeout, CancellationToken::new());
     assert_eq!(running.await.unwrap().end, AttemptEnd::overran(timeout));

@@ -118,6 +118,7 @@ fn check_result(result: &AttemptResult, position: Position, result_bytes_max: us
     let files = &result.artifacts;
     let is_valid = |file: &artifact::Artifact| {
         artifact::is_path(&file.path)
+            && file.stored_on.is_none()
             && file.link.as_ref().is_none_or(|target| {
                 file.bytes == 0 && artifact::link_destination(&file.path, target).is_some()
             })

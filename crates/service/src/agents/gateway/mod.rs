@@ -7,6 +7,7 @@
 mod batches;
 mod checks;
 mod cluster_time;
+mod deliveries;
 mod identity;
 mod instances;
 mod loans;
@@ -32,6 +33,8 @@ use futures::future::BoxFuture;
 
 use self::batches::Batcher;
 use self::cluster_time::ClusterTime;
+pub(crate) use self::deliveries::Delivered;
+pub use self::deliveries::Delivery;
 pub use self::identity::{AuthenticatedAgent, JoinRequest};
 use self::uploads::Uploads;
 use self::waiters::Waiters;

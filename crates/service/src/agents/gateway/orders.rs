@@ -65,7 +65,7 @@ impl AgentService<'_> {
     }
 
     /// The secrets and the ID tokens of an order.
-    fn resolve_references(self, order: &AttemptOrder) -> Result<(Resolved, Resolved), Failure> {
+    pub(super) fn resolve_references(self, order: &AttemptOrder) -> Result<(Resolved, Resolved), Failure> {
         let machine = &self.deps.machine;
         let (guard, source) =
             (secret_guard(machine.clone()), secret_source(machine.clone(), self.vault().clone()));

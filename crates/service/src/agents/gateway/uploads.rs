@@ -66,6 +66,8 @@ impl Uploads {
 pub(super) struct Upload {
     pub(super) output: Option<UploadedOutput>,
     pub(super) artifacts: ArtifactUpload,
+    /// Held by the request that delivers the files of a worker or target.
+    pub(super) delivery: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Upload {

@@ -65,7 +65,7 @@ impl ShardService<'_> {
         let stored = attempts.filter_map(|(row, attempt)| {
             let key =
                 ArtifactKey { tenant: row.tenant, task: row.task, execution: row.id, token: attempt.token };
-            let node = attempt.worker.storing_node()?;
+            let node = attempt.worker.storing_node().or(attempt.artifact_node())?;
             (members.contains(&node) || self.is_moved_attempt(key.tenant, key.token))
                 .then_some((key, node, attempt))
         });
@@ -80,7 +80,7 @@ impl ShardService<'_> {
                 let stored_id = OutputOrigin::Copied.stored_id(key.tenant, key.execution);
                 sink(AttemptFile::Output { key, stored_id, page })?;
             }
-            self.write_artifacts(key, node, attempt, sink)?;
+            self.write_artifacts(key, attempt.artifact_node().unwrap_or(node), attempt, sink)?;
         }
         Ok(())
     }

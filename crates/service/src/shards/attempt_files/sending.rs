@@ -56,6 +56,7 @@ struct StoredAttempt {
     number: u32,
     /// The node that its row names.
     node: NodeId,
+    artifact_node: NodeId,
     /// Whether it came here with an earlier move.
     is_moved: bool,
     is_uploaded: bool,
@@ -159,7 +160,7 @@ impl<'a> FileSender<'a> {
                 let before = service.deps.machine.read(|replica| replica.token_at(self.number, *sequence));
                 if let Some(row) = service.deps.read_models.execution(self.number, *execution)?
                     && let Some(attempt) = row.attempts.iter().rfind(|attempt| attempt.token < before)
-                    && let Some(node) = attempt.worker.storing_node()
+                    && let Some(node) = attempt.worker.storing_node().or(attempt.artifact_node())
                 {
                     let key = ArtifactKey {
                         tenant: self.number,
@@ -171,6 +172,7 @@ impl<'a> FileSender<'a> {
                         key,
                         number: attempt.number,
                         node,
+                        artifact_node: attempt.artifact_node().unwrap_or(node),
                         is_moved: service.is_moved_attempt(self.number, attempt.token),
                         is_uploaded: uploads_output(&attempt.worker),
                         artifact_bytes: total_bytes(&attempt.artifacts),
@@ -299,7 +301,7 @@ impl<'a> FileSender<'a> {
     }
 
     async fn send_artifacts(&mut self, attempt: StoredAttempt) -> Result<(), LinkError> {
-        let StoredAttempt { key, node, artifact_bytes: file_bytes, .. } = attempt;
+        let StoredAttempt { key, artifact_node: node, artifact_bytes: file_bytes, .. } = attempt;
         let file = attempt.file(FileKind::Artifacts);
         for offset in (0..file_bytes).step_by(ARTIFACT_CHUNK_BYTES as usize) {
             let nodes = if attempt.is_moved { self.members.clone() } else { vec![node] };

@@ -320,6 +320,7 @@ impl Decider<'_, '_> {
             matrix,
             host,
             matrix_record,
+            retry_items: state.retry_items.get(&item.unwrap_or(0)).cloned(),
             ..Binding::default()
         })
     }

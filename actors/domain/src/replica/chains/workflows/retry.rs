@@ -56,24 +56,31 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
         let before = recalled.steps.iter().find(|step| usize::from(step.step) == position);
         let is_chosen = recalled.from.is_some_and(|from| usize::from(from.step) == position);
         let starts_over = is_chosen || planned.needs.iter().any(|need| repeated.contains(need));
-        let Some(before) =
-            before.filter(|before| !starts_over && before.status.is_some_and(Status::is_final))
+        // A step that repeats only its failed test cases continues even then.
+        let is_narrowed = before.is_some_and(|before| !before.retry_items.is_empty());
+        let Some(before) = before
+            .filter(|before| (!starts_over || is_narrowed) && before.status.is_some_and(Status::is_final))
         else {
             repeated.insert(position);
             continue;
         };
-        if recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped)) {
+        let has_ended =
+            recalled.from.is_some() || matches!(before.status, Some(Status::Succeeded | Status::Skipped));
+        if has_ended && !starts_over {
             kept.push(KeptStep {
                 succeeded: Vec::new(),
                 hosts: Vec::new(),
                 calls: Vec::new(),
+                retry_items: Vec::new(),
+                matrix: None,
                 ..before.clone()
             });
             continue;
         }
         repeated.insert(position);
         let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
-        if !succeeded.is_empty() || !before.hosts.is_empty() || !before.calls.is_empty() {
+        let continues = !before.calls.is_empty() || !before.retry_items.is_empty();
+        if !succeeded.is_empty() || !before.hosts.is_empty() || continues {
             let results =
                 before.results.iter().filter(|(item, _)| succeeded.contains(item)).cloned().collect();
             kept.push(KeptStep { status: None, results, ..before.clone() });

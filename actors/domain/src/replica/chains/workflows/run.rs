@@ -13,6 +13,7 @@ use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
+use crate::record::Hash;
 use crate::task::sealed::Sealed;
 use crate::template::first_line;
 use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
@@ -80,6 +81,12 @@ pub(super) struct StepState {
     /// The called executions that a retry continues, by item.
     #[serde(with = "Since::<23>")]
     pub(super) kept_calls: BTreeMap<u32, Arc<Reopening>>,
+    /// The retry items with which a retry starts its executions, by item.
+    #[serde(with = "Since::<23>")]
+    pub(super) retry_items: BTreeMap<u32, Sealed>,
+    /// The digest of the matrix to which the kept items belong, if it may have changed since.
+    #[serde(with = "Since::<23>")]
+    kept_matrix: Option<Hash>,
 }
 
 /// What a run does next.
@@ -259,6 +266,10 @@ impl WorkflowRun {
 
     pub(super) fn expanded(&mut self, step: usize, matrix: &Arc<Matrix>, sequence: Option<u64>) {
         let Some(state) = self.steps.get_mut(step) else { return };
+        // Items are kept by their positions, which mean nothing in another matrix.
+        if state.kept_matrix.take().is_some_and(|kept| kept != matrix.digest()) {
+            *state = StepState::default();
+        }
         state.is_decided = true;
         state.items = Some(matrix.items());
         state.matrix = Some(matrix.clone());
@@ -355,6 +366,8 @@ impl WorkflowRun {
             state.status = step.status;
             state.rollout.kept_hosts.clone_from(&step.hosts);
             state.kept_calls.extend(step.calls.iter().map(|(item, call)| (*item, Arc::new(call.clone()))));
+            state.kept_matrix = step.matrix;
+            state.retry_items.extend(step.retry_items.iter().cloned());
             state.items = step.items.filter(|_| state.is_decided);
             if !planted::has(Bug::RepeatedItem) {
                 state.kept_items = step.succeeded.iter().copied().collect();

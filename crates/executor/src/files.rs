@@ -1,0 +1,255 @@
+//! Stores the files of one attempt, whether a program, a target or a worker delivers them, and applies its test
+//! reports to its outcome.
+//!
+//! Invariant: an artifact is listed only if its content is durable. Does not contain: where the files come from.
+
+use bytes::Bytes;
+use escapement_actors::ports::{ArtifactWriter, AttemptEnd, AttemptFailure, Finished};
+use escapement_boxed::boxed;
+use escapement_domain::execution::artifact::{self, Artifact};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::record::Hash;
+use futures::TryStreamExt as _;
+use futures::stream::BoxStream;
+use sha2::{Digest as _, Sha256};
+
+use crate::failure;
+use crate::junit::{Engine, RESULTS_PATH, ReportReader, RetryItems};
+use crate::mask::{Ending, Mask};
+use crate::output::Transcript;
+
+/// Maximum lines about skipped files in an attempt's output.
+const NOTICES_MAX: usize = 20;
+
+/// The content of a file. An error says why the rest is missing.
+pub type FileContent<'a> = BoxStream<'a, Result<Bytes, String>>;
+
+/// The files of one attempt while they arrive. If it is dropped, nothing is kept.
+pub struct AttemptFiles {
+    writer: Box<dyn ArtifactWriter>,
+    mask: Mask,
+    /// Absent if the attempt runs elsewhere.
+    transcript: Option<Transcript>,
+    kept: Vec<Artifact>,
+    /// The first reason why a file was not kept.
+    error: Option<String>,
+    /// Whether the stored bytes end with a part of a file.
+    is_broken: bool,
+    has_own_items: bool,
+    notices: usize,
+    reports: Option<ReportReader>,
+}
+
+impl std::fmt::Debug for AttemptFiles {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("AttemptFiles").field("kept", &self.kept).finish_non_exhaustive()
+    }
+}
+
+impl AttemptFiles {
+    /// For the files that a worker or a target uploads. `secrets` are masked in its reports.
+    #[must_use]
+    pub fn uploaded(writer: Box<dyn ArtifactWriter>, secrets: &[&str]) -> Self {
+        let mask = Mask::of(secrets.iter().copied());
+        Self {
+            writer,
+            mask,
+            transcript: None,
+            kept: Vec::new(),
+            error: None,
+            is_broken: false,
+            has_own_items: false,
+            notices: 0,
+            reports: None,
+        }
+    }
+
+    pub(crate) fn new(writer: Box<dyn ArtifactWriter>, transcript: &Transcript) -> Self {
+        Self {
+            mask: transcript.mask().clone(),
+            transcript: Some(transcript.clone()),
+            ..Self::uploaded(writer, &[])
+        }
+    }
+
+    /// The files so far.
+    #[must_use]
+    pub fn kept(&self) -> &[Artifact] {
+        &self.kept
+    }
+
+    /// Leaves the retry items to the engine, even if it names none.
+    pub fn use_own_items(&mut self) {
+        self.has_own_items = true;
+    }
+
+    /// Makes it a problem if no report arrives.
+    pub(crate) fn expect_reports(&mut self, problem: String) {
+        self.reports = Some(ReportReader::new(problem, self.mask.clone()));
+    }
+
+    pub(crate) fn keep_link(&mut self, path: &str, target: &str) {
+        if self.has_secret(path) || self.has_secret(target) {
+            return self.fail(&format!("cannot keep `{path}`: its name or target contains a secret"));
+        }
+        self.kept.push(Artifact::link(path, target));
+    }
+
+    /// Stores a file.
+    ///
+    /// # Errors
+    /// Why it could not be read or written. No further file can be kept.
+    #[boxed]
+    pub async fn keep(
+        &mut self,
+        path: &str,
+        executable: bool,
+        mut content: FileContent<'_>,
+    ) -> Result<(), String> {
+        // The path would be stored in the log, where it cannot be masked.
+        let is_secret = self.has_secret(path);
+        let (mut digest, mut bytes) = (Sha256::new(), 0);
+        self.is_broken = true;
+        while let Some(chunk) = content.try_next().await? {
+            if !is_secret {
+                digest.update(&chunk);
+                bytes += chunk.len() as u64;
+                self.writer
+                    .write(chunk.into())
+                    .await
+                    .map_err(|error| format!("cannot keep `{path}`: {error}"))?;
+            }
+        }
+        self.is_broken = false;
+        if is_secret {
+            self.fail(&format!("cannot keep `{path}`: its name contains a secret"));
+        } else {
+            self.kept
+                .push(Artifact { executable, ..Artifact::new(path, bytes, Hash(digest.finalize().into())) });
+        }
+        Ok(())
+    }
+
+    /// Parses a test report, and stores it with secrets masked, because it contains the output of the tests.
+    ///
+    /// # Errors
+    /// As [`Self::keep`].
+    #[boxed]
+    pub async fn keep_report(&mut self, path: &str, mut content: FileContent<'_>) -> Result<(), String> {
+        let Self { mask, reports, writer, .. } = self;
+        let path = mask.text(path.to_owned());
+        let reports = reports.get_or_insert_with(|| ReportReader::new(String::new(), mask.clone()));
+        reports.begin(&path).await;
+        self.is_broken = true;
+        let (mut masking, mut digest, mut bytes) = (Some(mask.stream()), Sha256::new(), 0);
+        while let Some(stream) = &mut masking {
+            let mut masked = Vec::new();
+            match content.try_next().await? {
+                Some(chunk) if chunk.is_empty() => continue,
+                Some(chunk) => {
+                    stream.push(&chunk, &mut masked);
+                    reports.write(chunk).await;
+                }
+                None => {
+                    masking.take().into_iter().for_each(|it| it.finish(Ending::Complete, &mut masked));
+                    reports.write(Bytes::new()).await;
+                }
+            }
+            digest.update(&masked);
+            bytes += masked.len() as u64;
+            writer.write(masked).await.map_err(|error| format!("cannot keep `{path}`: {error}"))?;
+        }
+        self.is_broken = false;
+        self.kept
+            .push(Artifact { junit: true, ..Artifact::new(&path, bytes, Hash(digest.finalize().into())) });
+        Ok(())
+    }
+
+    /// Makes the files of a worker or target durable, and returns them with the outcome that its reports give the
+    /// attempt. `retry_items` are those with which the attempt started.
+    #[boxed]
+    pub async fn conclude(self, end: AttemptEnd, retry_items: Option<&str>) -> Finished {
+        let are_named_by_engine = self.has_own_items;
+        let mut finished = end.into();
+        self.finish(
+            &mut finished,
+            RetryItems { given: retry_items, are_named_by_engine, engine: Engine::Remote },
+        )
+        .await;
+        finished
+    }
+
+    /// Adds the files to `finished`, which becomes a failure if a file could not be kept.
+    pub(crate) async fn finish(mut self, finished: &mut Finished, items: RetryItems<'_>) {
+        self.conclude_tests(&mut finished.end, items).await;
+        let Self { writer, transcript, mut kept, mut error, notices, .. } = self;
+        let write = |line: String| transcript.iter().for_each(|it| it.system(line.clone()));
+        if notices > NOTICES_MAX {
+            write(format!("{} more messages about artifacts are omitted", notices - NOTICES_MAX));
+        }
+        if !kept.is_empty()
+            && let Err(cause) = writer.finish().await
+        {
+            let message = format!("cannot store the artifacts: {cause}");
+            write(format!("error: {message}"));
+            error.get_or_insert(message);
+            kept.clear();
+        }
+        if !kept.is_empty() {
+            let bytes: u64 = kept.iter().map(|artifact| artifact.bytes).sum();
+            let noun = if kept.len() == 1 { "artifact" } else { "artifacts" };
+            write(format!("kept {} {noun} ({bytes} bytes)", kept.len()));
+        }
+        finished.artifacts = kept;
+        // The attempt's own failure says more than a missing file.
+        if let (Some(error), AttemptEnd::Succeeded { result }) = (error, &mut finished.end) {
+            let failed = failure(FailureClass::Other, format!("artifacts are incomplete: {error}"));
+            finished.end = AttemptFailure { result: result.take(), ..failed }.into();
+        }
+    }
+
+    /// Applies the test results to the attempt's end. They are stored as the last artifact, unless a part of
+    /// another file precedes them.
+    async fn conclude_tests(&mut self, end: &mut AttemptEnd, items: RetryItems<'_>) {
+        let Some(mut reports) = self.reports.take() else { return };
+        // Programs send their reports first, so an error among them may have cost one.
+        if let Some(error) = self.error.clone().filter(|_| self.kept.iter().all(|kept| kept.junit)) {
+            reports.add_problem(error).await;
+        }
+        let transcript = self.transcript.clone();
+        let results =
+            reports.finish(end, items, |line| transcript.iter().for_each(|it| it.system(line.clone()))).await;
+        if self.is_broken {
+            return;
+        }
+        let artifact = Artifact::new(RESULTS_PATH, results.len() as u64, Hash::of(&results));
+        if !artifact::fits(&[&self.kept[..], std::slice::from_ref(&artifact)].concat()) {
+            return self.fail("cannot keep the test results: the attempt has too many artifacts");
+        }
+        match self.writer.write(results).await {
+            Ok(()) => self.kept.push(Artifact { junit: true, ..artifact }),
+            Err(error) => self.fail(&format!("cannot keep the test results: {error}")),
+        }
+    }
+
+    fn has_secret(&self, text: &str) -> bool {
+        self.mask.text(text.to_owned()) != text
+    }
+
+    pub(crate) fn note(&mut self, text: String) {
+        self.notices += 1;
+        if let Some(transcript) = self.transcript.as_ref().filter(|_| self.notices <= NOTICES_MAX) {
+            transcript.system(text);
+        }
+    }
+
+    /// Records why a file is missing.
+    pub(crate) fn fail(&mut self, error: &str) {
+        if self.error.is_some() {
+            return self.note(format!("error: {error}"));
+        }
+        // The first error is shown however many warnings came before.
+        self.transcript.iter().for_each(|it| it.system(format!("error: {error}")));
+        self.error = Some(self.mask.text(error.to_owned()));
+    }
+}

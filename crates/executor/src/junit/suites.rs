@@ -1,0 +1,129 @@
+//! The suites around the current element of a report: the names that they give a case, and their totals.
+
+/// The attributes of a suite that are read.
+pub(super) const ATTRIBUTES: [&str; 5] = ["name", "tests", "failures", "errors", "hostname"];
+/// Bytes of the names of all open suites. Further names are left out, because they are copied for each case.
+const NAMES_BYTES_MAX: usize = 900;
+/// The names that runners give a suite by default. They tell no cases apart.
+const DEFAULT_NAMES: [&str; 11] = [
+    "",
+    "pytest",
+    "pytest tests",
+    "nextest-run",
+    "jest tests",
+    "vitest tests",
+    "undefined",
+    "Mocha Tests",
+    "Root Suite",
+    "AllTests",
+    "(empty)",
+];
+
+/// What a second entry with the same name means in a runner's reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Runner {
+    /// pytest and Go: no two tests have the same name, so it is the same case.
+    UniqueNames,
+    /// A rerun if the first has failed, and otherwise another case.
+    Gradle,
+    /// Another case.
+    Other,
+}
+
+/// An open `testsuites` or `testsuite` element.
+#[derive(Default)]
+struct Suite {
+    depth: usize,
+    name: String,
+    declared: Option<usize>,
+    /// Its cases at any depth, and the cases and suites directly in it.
+    cases: usize,
+    children: usize,
+    declares_failure: bool,
+    /// The failures in the report before it.
+    earlier_failures: usize,
+    has_host: bool,
+    is_go: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Suites {
+    open: Vec<Suite>,
+    /// The cases so far that have failed, or are expected to.
+    pub(super) failures: usize,
+    /// The first total that differs from the cases.
+    pub(super) mismatch: Option<String>,
+}
+
+impl Suites {
+    /// Starts a suite with the values of its [`ATTRIBUTES`].
+    pub(super) fn open(&mut self, depth: usize, [name, tests, failures, errors, host]: [String; 5]) {
+        let bytes: usize = self.open.iter().map(|suite| suite.name.len()).sum();
+        let number = |text: &String| text.trim().parse::<usize>().ok();
+        self.open.last_mut().into_iter().for_each(|parent| parent.children += 1);
+        self.open.push(Suite {
+            depth,
+            name: if bytes + name.len() <= NAMES_BYTES_MAX { name.trim().to_owned() } else { String::new() },
+            declared: number(&tests),
+            declares_failure: [failures, errors].iter().any(|count| number(count) > Some(0)),
+            earlier_failures: self.failures,
+            has_host: !host.is_empty(),
+            ..Suite::default()
+        });
+    }
+
+    /// Ends the suite at this depth, if there is one.
+    pub(super) fn close(&mut self, depth: usize) {
+        let Some(suite) = self.open.pop_if(|it| it.depth == depth) else { return };
+        self.open.last_mut().into_iter().for_each(|parent| parent.cases += suite.cases);
+        // Node.js counts a suite's children, and the others its cases.
+        let is_right =
+            |declared: &usize| *declared == suite.cases || *declared == suite.children && depth > 1;
+        let difference = match suite.declared.filter(|declared| !is_right(declared)) {
+            Some(declared) => format!("{declared} test cases, but lists {}", suite.cases),
+            None if suite.declares_failure && self.failures == suite.earlier_failures => {
+                "a failure, but lists none".into()
+            }
+            None => return,
+        };
+        let subject = if depth == 1 { "the report".into() } else { format!("the suite `{}`", suite.name) };
+        self.mismatch.get_or_insert(format!("{subject} declares {difference}"));
+    }
+
+    pub(super) fn count_case(&mut self) {
+        if let Some(suite) = self.open.last_mut() {
+            suite.cases += 1;
+            suite.children += 1;
+        }
+    }
+
+    pub(super) fn mark_as_go(&mut self) {
+        self.open.last_mut().into_iter().for_each(|suite| suite.is_go = true);
+    }
+
+    /// The name of the innermost suite, if it is at this depth.
+    pub(super) fn name_at(&self, depth: usize) -> Option<&str> {
+        self.open.last().filter(|suite| suite.depth == depth).map(|suite| &*suite.name)
+    }
+
+    /// A case's name after those of its suites, except for those that it begins with.
+    pub(super) fn full_name(&self, name: &str) -> String {
+        let is_implied = |suite: &&str| {
+            DEFAULT_NAMES.contains(suite)
+                || name.strip_prefix(suite).is_some_and(|rest| rest.starts_with([' ', ':', '.', '$', '/']))
+        };
+        let suites = self.open.iter().map(|suite| &*suite.name).filter(|suite| !is_implied(suite));
+        suites.chain([name]).collect::<Vec<_>>().join(" > ")
+    }
+
+    /// The runner of a case with this class name.
+    pub(super) fn runner(&self, class: &str) -> Runner {
+        if self.open.iter().any(|suite| suite.is_go || matches!(&*suite.name, "pytest" | "pytest tests")) {
+            return Runner::UniqueNames;
+        }
+        match &self.open[..] {
+            [only] if only.has_host && only.name == class => Runner::Gradle,
+            _ => Runner::Other,
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Receives the files with which a worker or a target completes its attempt.
+//!
+//! Invariant: the files of an attempt are written by one request at a time, and only while the attempt runs.
+
+use std::sync::Arc;
+
+use escapement_actors::dispatcher::{order_of, outcome_of};
+use escapement_actors::ports::ArtifactKey;
+use escapement_boxed::boxed;
+use escapement_domain::command::AttemptOutcome;
+use escapement_domain::execution::artifact::{self, Artifact};
+use escapement_domain::identifier::{ExecutionId, NodeId};
+use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_domain::replica::Replica;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::test_history::{FORMAT, RESULTS_PATH};
+use escapement_executor::{AttemptFiles, FileContent, end_of};
+use escapement_formats::json::{ValidationError, shown};
+use tokio::sync::OwnedMutexGuard;
+
+use crate::ServiceError;
+use crate::agents::AgentService;
+
+/// The files of one completion while they arrive. If it is dropped, nothing is kept.
+#[derive(Debug)]
+pub struct Delivery {
+    files: AttemptFiles,
+    node: NodeId,
+    retry_items: Option<Sealed>,
+    /// The bytes that the files may have.
+    pub bytes_max: u64,
+    turn: OwnedMutexGuard<()>,
+}
+
+/// An attempt's outcome and its stored files. No other request writes those while this exists.
+pub(crate) struct Delivered {
+    pub(crate) outcome: AttemptOutcome,
+    pub(crate) artifacts: Vec<Artifact>,
+    pub(crate) turn: OwnedMutexGuard<()>,
+}
+
+fn invalid(detail: String) -> ServiceError {
+    ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] }
+}
+
+impl Delivery {
+    /// Checks that a file with this path can be added.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`].
+    pub fn check(&self, path: &str) -> Result<(), ServiceError> {
+        let kept = self.files.kept();
+        let contains =
+            |outer: &str, inner: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+        let collides = |other: &str| other == path || contains(other, path) || contains(path, other);
+        let listed = [path, RESULTS_PATH].map(|path| Artifact::link(path, "-"));
+        let problem = if !artifact::is_path(path) {
+            format!(
+                "a file name must be a relative path of up to {ARTIFACT_PATH_BYTES_MAX} bytes, without `.` or `..`"
+            )
+        } else if collides(RESULTS_PATH) || kept.iter().any(|other| collides(&other.path)) {
+            "another file has this name".into()
+        } else if !artifact::fits(&[kept, &listed].concat()) {
+            "the attempt has too many files; put them into a tar file".into()
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!("cannot keep `{}`: {problem}", shown(path))))
+    }
+
+    /// Notes that the completion has `failed_items`. An empty list then means that all cases run again.
+    pub fn use_own_items(&mut self) {
+        self.files.use_own_items();
+    }
+
+    /// Stores a file, and parses it if it is a test report.
+    ///
+    /// # Errors
+    /// Why it could not be read or written.
+    pub async fn keep(
+        &mut self,
+        path: &str,
+        is_report: bool,
+        content: FileContent<'_>,
+    ) -> Result<(), String> {
+        if is_report {
+            self.files.keep_report(path, content).await
+        } else {
+            self.files.keep(path, false, content).await
+        }
+    }
+
+    pub(crate) async fn finish(self, reported: AttemptOutcome) -> Delivered {
+        let mut finished =
+            self.files.conclude(end_of(reported), self.retry_items.as_ref().and_then(Sealed::text)).await;
+        finished.artifacts.first_mut().into_iter().for_each(|first| first.stored_on = Some(self.node));
+        // The result's own limit was checked with the request.
+        let outcome = outcome_of(finished.end, STEP_RESULTS_BYTES_MAX);
+        Delivered { outcome, artifacts: finished.artifacts, turn: self.turn }
+    }
+}
+
+impl<'a> AgentService<'a> {
+    /// Starts storing an attempt's files on this node; `None` if the attempt has ended. The caller has checked who
+    /// sends them.
+    #[boxed('a)]
+    pub(crate) async fn begin_delivery(
+        self,
+        execution: ExecutionId,
+        token: u64,
+    ) -> Result<Option<Delivery>, ServiceError> {
+        if self.deps.machine.read(Replica::format) < FORMAT {
+            return Err(invalid(format!(
+                "files need format {FORMAT}: upgrade every node, and check storage.format"
+            )));
+        }
+        let dependencies = self.gateway.dependencies()?;
+        let store =
+            dependencies.artifacts.as_ref().ok_or_else(|| invalid("this node stores no artifacts".into()))?;
+        let Some(upload) = self.gateway.uploads.open(&self.deps.machine, (execution, token)) else {
+            return Ok(None);
+        };
+        let turn = Arc::clone(&upload.lock().await.delivery);
+        let turn = turn.lock_owned().await;
+        let held = self.deps.machine.read(|replica| {
+            let open = replica
+                .execution(execution)
+                .filter(|open| open.grant().is_some_and(|it| it.token == token))?;
+            Some((open.clone(), order_of(replica, open, token).ok()))
+        });
+        let Some((open, order)) = held else { return Ok(None) };
+        let (secrets, _) = order.and_then(|order| self.resolve_references(&order).ok()).unwrap_or_default();
+        let secrets: Vec<&str> = secrets.values().flatten().map(String::as_str).collect();
+        let writer = store.create(ArtifactKey { tenant: open.tenant, task: open.task, execution, token });
+        Ok(Some(Delivery {
+            files: AttemptFiles::uploaded(writer, &secrets),
+            node: dependencies.node,
+            retry_items: open.retry_items.clone(),
+            bytes_max: self.process_rules.get().artifact_bytes,
+            turn,
+        }))
+    }
+}

@@ -1,0 +1,225 @@
+//! Writes the results of ended runs into the event log, and reads them back.
+//!
+//! The state lists the runs that wait, so any leader continues where another has stopped.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::codec::Since;
+use escapement_domain::command::Request;
+use escapement_domain::event::Event;
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::record::Record;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::test_history::{TestHistoryHead, TestRecordPart};
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_security::Principal;
+use tokio::sync::Notify;
+
+use super::TestResultService;
+use super::history::{History, RunRecord, RunSummary};
+use super::loading::Budget;
+use crate::caller::{Caller, Consistency};
+use crate::error::ServiceError;
+use crate::read_models::EventQuery;
+
+/// How often runs with results are checked for their end.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long a run waits for a node that has some of its results. Then it is recorded without them.
+const UNREACHABLE_TIMEOUT: Span = Span::hours(24);
+/// Bytes of records after which a read goes no further back than the next base.
+const READ_BYTES_MAX: usize = 128 << 20;
+/// The subject of the records in the audit log.
+const SUBJECT: &str = "test-history";
+
+/// How far back a read of the history must go. It stops at the first of these.
+#[derive(Clone, Copy)]
+pub(super) struct Extent {
+    pub(super) runs: usize,
+    /// A time before which nothing is needed.
+    pub(super) since: Timestamp,
+}
+
+impl<'a> TestResultService<'a> {
+    /// Records the results of each run that ends, whenever this node is the leader. Returns when the node stops.
+    #[boxed(?Send)]
+    pub async fn record_history(service: crate::Service) {
+        // The tasks with runs that wait, each with the time of the next try on the monotonic clock.
+        let waiting = RefCell::new(BTreeMap::<(TenantId, TaskId), Duration>::new());
+        let (needs_scan, news) = (Cell::new(true), Notify::new());
+        let ((), mut entries) = service.deps.machine.subscribe(|_, _| ());
+        let listening = async {
+            while let Some(applied) = entries.recv().await {
+                let records = || applied.records.iter();
+                let has_arrived =
+                    applied.restored || records().any(|it| matches!(it.event, Event::Shard(..)));
+                needs_scan.set(needs_scan.get() || has_arrived);
+                let kept = records().filter(|record| record.event.has_test_results());
+                let tasks = kept.filter_map(|record| {
+                    Some(((record.header.tenant, record.event.task()?), Duration::ZERO))
+                });
+                waiting.borrow_mut().extend(tasks);
+                if has_arrived || !waiting.borrow().is_empty() {
+                    news.notify_one();
+                }
+            }
+        };
+        let tests = service.test_result_service();
+        let recording = async {
+            loop {
+                if needs_scan.take() {
+                    waiting
+                        .borrow_mut()
+                        .extend(tests.tasks_that_wait().into_iter().map(|it| (it, Duration::ZERO)));
+                }
+                waiting
+                    .borrow_mut()
+                    .retain(|(tenant, task), _| !tests.head(*tenant, *task).unrecorded.is_empty());
+                let due = waiting.borrow().clone();
+                for (&(tenant, task), at) in &due {
+                    if service.deps.log.leadership().borrow().leading && *at <= service.clock().monotonic() {
+                        let is_done = tests.record_ended_runs(tenant, task).await;
+                        let delay = if is_done { Duration::ZERO } else { RETRY_DELAY };
+                        waiting.borrow_mut().insert((tenant, task), service.clock().monotonic() + delay);
+                    }
+                }
+                if due.is_empty() {
+                    news.notified().await;
+                }
+                // A move has many events, and each asks for a scan.
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! { biased; () = listening => {}, () = recording => {} }
+    }
+
+    fn tasks_that_wait(self) -> Vec<(TenantId, TaskId)> {
+        self.deps.machine.read(|replica| {
+            let tasks = replica.tasks().iter();
+            let waiting =
+                tasks.filter(|task| task.activity.tests.as_ref().is_some_and(|it| !it.unrecorded.is_empty()));
+            waiting.map(|task| (task.tenant, task.id)).collect()
+        })
+    }
+
+    pub(super) fn head(self, tenant: TenantId, task: TaskId) -> TestHistoryHead {
+        self.deps
+            .machine
+            .read(|replica| replica.task(tenant, task)?.activity.tests.as_deref().cloned())
+            .unwrap_or_default()
+    }
+
+    /// Returns false if a run has to be tried again later.
+    async fn record_ended_runs(self, tenant: TenantId, task: TaskId) -> bool {
+        let mut is_done = true;
+        for run in self.head(tenant, task).unrecorded.into_keys() {
+            if self.deps.machine.read(|replica| replica.execution(run).is_some()) {
+                continue;
+            }
+            match self.record_run(tenant, task, run).await {
+                Ok(is_recorded) => is_done &= is_recorded,
+                Err(error) => {
+                    tracing::warn!(%task, execution = %run, %error, "cannot record test results; will retry");
+                    return false;
+                }
+            }
+        }
+        is_done
+    }
+
+    /// Returns false if it waits for a node.
+    #[boxed('a)]
+    async fn record_run(
+        self,
+        tenant: TenantId,
+        task: TaskId,
+        run: ExecutionId,
+    ) -> Result<bool, ServiceError> {
+        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        let head = self.head(tenant, task);
+        self.await_history(Consistency::Local).await?;
+        let (mut budget, now) = (Budget::for_recording(self.clock().monotonic()), self.now());
+        let (mut content, mut is_base) = (Vec::new(), false);
+        // Without results, an empty record ends the wait.
+        if let Some(row) = self.deps.read_models.execution(tenant, run)?
+            && let Some(mut tests) = self.load(&name, &row, &mut budget).await?
+        {
+            let has_waited = row.finished_at.is_some_and(|at| now.since(at) >= UNREACHABLE_TIMEOUT);
+            if !row.status.is_final() || budget.has_unreachable && !has_waited {
+                return Ok(false);
+            }
+            budget.explain(&mut tests);
+            let last = head.last;
+            let encode = move |service: &crate::Service| {
+                let extent = Extent { runs: 0, since: Timestamp::MIN };
+                let (history, _) = service.test_result_service().read_history(tenant, last, extent)?;
+                let record = history.next_record(RunSummary::of(&row, &tests, now), &tests.cases);
+                Ok::<_, ServiceError>((record.compress(), record.is_base))
+            };
+            (content, is_base) = self.offload(&name, encode).await?;
+        }
+        let principal =
+            Principal { subject: SUBJECT.into(), tenant: name.to_string(), roles: Vec::new(), limits: None };
+        let correlation_id = run.to_string().into();
+        let caller = Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local };
+        for part in TestRecordPart::split(&head, task, run, is_base, &content) {
+            self.execute_with_key(&caller, None, Intent::Shared(Request::RecordTests(Box::new(part), Since)))
+                .await?;
+        }
+        Ok(true)
+    }
+
+    /// Folds the records up to the part with the sequence `last`. Also returns whether it left some out for their size.
+    pub(super) fn read_history(
+        self,
+        tenant: TenantId,
+        last: u64,
+        extent: Extent,
+    ) -> Result<(History, bool), ServiceError> {
+        let (mut records, mut parts) = (Vec::<RunRecord>::new(), Vec::<Sealed>::new());
+        let (mut sequence, mut runs, mut bytes) = (last, BTreeSet::<ExecutionId>::new(), 0);
+        while let Some(Record { header, event: Event::TestResultsRecorded { part, previous, .. }, .. }) =
+            self.event_at(tenant, sequence)?
+        {
+            sequence = previous;
+            // A leader has stopped before the end of its record.
+            if parts.is_empty() && !part.is_last {
+                continue;
+            }
+            parts.extend(part.content);
+            if part.part > 0 || parts.is_empty() {
+                continue;
+            }
+            let content: Vec<&[u8]> = parts.iter().rev().map(Sealed::open).collect::<Result<_, _>>()?;
+            let record = RunRecord::decompress(&content.concat()).map_err(ServiceError::internal)?;
+            parts.clear();
+            bytes += record.bytes;
+            records.push(record);
+            runs.insert(part.run);
+            if part.is_base
+                && (runs.len() >= extent.runs || header.at < extent.since || bytes > READ_BYTES_MAX)
+            {
+                break;
+            }
+        }
+        let mut history = History::default();
+        // The base of the oldest records may have been pruned.
+        records
+            .into_iter()
+            .rev()
+            .skip_while(|record| !record.is_base)
+            .for_each(|record| history.apply(record));
+        Ok((history, bytes > READ_BYTES_MAX && runs.len() < extent.runs && sequence > 0))
+    }
+
+    fn event_at(self, tenant: TenantId, sequence: u64) -> Result<Option<Record>, ServiceError> {
+        let Some(after) = sequence.checked_sub(1) else { return Ok(None) };
+        let page =
+            self.deps.read_models.events(tenant, &EventQuery { after, limit: 1, from: None, to: None })?;
+        Ok(page.records.into_iter().next().filter(|record| record.header.sequence == sequence))
+    }
+}

@@ -1,0 +1,224 @@
+//! A task's results over its latest runs, with the cases that are newly failing, flaky or fixed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use escapement_domain::execution::state::Status;
+use escapement_domain::identifier::ExecutionId;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_executor::junit::{CaseCounts, CaseStatus};
+
+use super::history::{Case, History};
+use super::merging::MergedCase;
+
+/// A case that began to fail in this many of the latest runs is newly failing.
+pub const NEW_FAILURE_RUNS: usize = 7;
+/// A case is flaky if it changes between failing and passing this often, within this many consecutive results.
+const FLIPS_MIN: usize = 3;
+const FLIP_RESULTS: usize = 10;
+
+/// What has become of a case that failed at least once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum CaseGroup {
+    /// It began to fail in the latest runs.
+    NewlyFailing,
+    /// It has failed for longer.
+    StillFailing,
+    /// It passed on a retry, or keeps changing between runs.
+    Flaky,
+    /// It passes again.
+    Fixed,
+}
+
+impl CaseGroup {
+    /// Every group, the most urgent first.
+    pub const ALL: [Self; 4] = [Self::NewlyFailing, Self::StillFailing, Self::Flaky, Self::Fixed];
+
+    /// The name that the API uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NewlyFailing => "newly_failing",
+            Self::StillFailing => "still_failing",
+            Self::Flaky => "flaky",
+            Self::Fixed => "fixed",
+        }
+    }
+}
+
+/// One run of a trend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TestRun {
+    /// Its execution.
+    pub id: ExecutionId,
+    /// Its number among the runs of its task.
+    pub number: Option<u64>,
+    /// Its title.
+    pub title: Option<String>,
+    /// Its scheduled time.
+    pub scheduled_at: Timestamp,
+    /// Its status.
+    pub status: Status,
+    /// How long it took.
+    pub duration: Option<Span>,
+    /// The numbers of its cases; `None` if it has no results.
+    pub counts: Option<CaseCounts>,
+    /// Whether some of its results are missing.
+    pub is_incomplete: bool,
+    /// Whether its execution still exists.
+    pub is_retained: bool,
+}
+
+/// One case in one step and matrix item.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CaseTrend {
+    /// Its group.
+    pub group: CaseGroup,
+    /// Its status in each run; `None` if the run did not report it.
+    pub results: Vec<Option<CaseStatus>>,
+    /// The position of the run since which it fails or passes, or in which it was last flaky.
+    pub since: usize,
+    /// Its last failure, and the position of that run.
+    pub failure: (MergedCase, usize),
+}
+
+/// The results of a task's latest runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TestTrend {
+    /// The runs, from the oldest.
+    pub runs: Vec<TestRun>,
+    /// The cases that failed in any of them, by group.
+    pub cases: Vec<CaseTrend>,
+    /// The number of the latest run's other cases.
+    pub others: usize,
+    /// Why the results may be incomplete.
+    pub problems: Vec<String>,
+}
+
+/// Some runs, each with its record in the history.
+pub(super) struct Window {
+    pub(super) history: History,
+    pub(super) runs: Vec<(TestRun, Option<usize>)>,
+    pub(super) problems: Vec<String>,
+    /// Whether older runs are left out for their size.
+    pub(super) is_cut: bool,
+}
+
+impl Window {
+    /// A case's status in each run.
+    pub(super) fn statuses(&self, case: &Case) -> Vec<Option<CaseStatus>> {
+        self.runs.iter().map(|(_, record)| Some(case.outcome((*record)?)?.status)).collect()
+    }
+
+    pub(super) fn records(&self) -> impl DoubleEndedIterator<Item = usize> {
+        self.runs.iter().filter_map(|(_, record)| *record)
+    }
+
+    pub(super) fn result(&self, case: &Case, run: usize) -> Option<MergedCase> {
+        self.history.result(case, self.runs.get(run)?.1?)
+    }
+
+    pub(super) fn trend(&self) -> TestTrend {
+        let latest = self.records().next_back();
+        let is_current = |case: &Case| latest.is_some_and(|record| case.outcome(record).is_some());
+        let current = self.history.cases.iter().filter(|case| is_current(case));
+        let (mut others, places) =
+            (current.clone().count(), current.map(|case| case.place).collect::<BTreeSet<_>>());
+        let is_earlier = |record: &usize| {
+            self.runs.first().is_some_and(|(first, _)| self.history.runs[*record].id < first.id)
+        };
+        let (before, mut cases) = (self.history.latest_records().into_iter().rfind(is_earlier), Vec::new());
+        // A case that its step no longer reports has been removed or renamed.
+        let exists = |case: &&Case| is_current(case) || !places.contains(&case.place);
+        for case in self.history.cases.iter().filter(|case| case.has_ever_failed()).filter(exists) {
+            let results = self.statuses(case);
+            let Some((mut group, since)) = group_of(&results) else { continue };
+            let outcome_before = before.and_then(|record| case.outcome(record));
+            if (group, since) == (CaseGroup::NewlyFailing, 0)
+                && outcome_before.is_some_and(|it| it.status == CaseStatus::Failed)
+            {
+                group = CaseGroup::StillFailing;
+            }
+            let Some(run) = results.iter().rposition(|it| it.is_some_and(CaseStatus::has_failed)) else {
+                continue;
+            };
+            others -= usize::from(is_current(case));
+            cases.extend(self.result(case, run).map(|it| CaseTrend {
+                group,
+                results,
+                since,
+                failure: (it, run),
+            }));
+        }
+        cases.sort_by_cached_key(|case| {
+            let flakiness = if case.group == CaseGroup::Flaky { flaky_runs(&case.results).len() } else { 0 };
+            (case.group, Reverse((flakiness, case.since)))
+        });
+        let runs = self.runs.iter().map(|(run, _)| run.clone()).collect();
+        TestTrend { runs, cases, others, problems: self.problems.clone() }
+    }
+}
+
+/// The runs in which a case ran, and whether it failed there in the end.
+fn verdicts(results: &[Option<CaseStatus>]) -> Vec<(usize, bool)> {
+    let ran = results.iter().enumerate().filter(|(_, it)| !matches!(it, None | Some(CaseStatus::Skipped)));
+    ran.map(|(run, status)| (run, *status == Some(CaseStatus::Failed))).collect()
+}
+
+/// For a case that keeps changing between runs: the runs after whose failure it passed again.
+fn unstable_runs(verdicts: &[(usize, bool)]) -> Vec<usize> {
+    let flips: Vec<usize> = (1..verdicts.len()).filter(|at| verdicts[*at].1 != verdicts[at - 1].1).collect();
+    let close = flips.windows(FLIPS_MIN).filter(|flips| flips[FLIPS_MIN - 1] - flips[0] + 2 <= FLIP_RESULTS);
+    let failures = close.flatten().map(|at| verdicts[at - 1]).filter(|(_, has_failed)| *has_failed);
+    failures.map(|(run, _)| run).collect()
+}
+
+/// The runs in which a case failed by chance, as far as its results show.
+pub(super) fn flaky_runs(results: &[Option<CaseStatus>]) -> BTreeSet<usize> {
+    let retried = (0..results.len()).filter(|run| results[*run] == Some(CaseStatus::Flaky));
+    retried.chain(unstable_runs(&verdicts(results))).collect()
+}
+
+/// The group of a case and the run since which it is there; `None` if it has not failed, or no longer runs.
+pub(super) fn group_of(results: &[Option<CaseStatus>]) -> Option<(CaseGroup, usize)> {
+    let verdicts = verdicts(results);
+    let &(last, is_failing) = verdicts.last()?;
+    let streak = verdicts.iter().rev().take_while(|(_, has_failed)| *has_failed == is_failing).count();
+    let since = verdicts[verdicts.len() - streak].0;
+    let is_recent = |run: usize| results.len() - run <= NEW_FAILURE_RUNS;
+    let is_disabled = results.iter().flatten().next_back() == Some(&CaseStatus::Skipped);
+    if is_failing && (is_disabled || !is_recent(last)) {
+        return None;
+    }
+    // A flaky case that fails several times in a row is broken.
+    let is_unstable = streak < FLIPS_MIN
+        && !unstable_runs(&verdicts[verdicts.len().saturating_sub(FLIP_RESULTS)..]).is_empty();
+    if is_failing && !is_unstable {
+        return Some((
+            if is_recent(since) { CaseGroup::NewlyFailing } else { CaseGroup::StillFailing },
+            since,
+        ));
+    }
+    match flaky_runs(results).last() {
+        Some(flaky) => Some((CaseGroup::Flaky, if is_failing { last } else { *flaky })),
+        None => (streak < verdicts.len()).then_some((CaseGroup::Fixed, since)),
+    }
+}
+
+impl CaseTrend {
+    /// The number of runs in which it failed by chance.
+    #[must_use]
+    pub fn flaky_runs(&self) -> usize {
+        flaky_runs(&self.results).len()
+    }
+
+    /// The number of runs in which it was not skipped.
+    #[must_use]
+    pub fn runs(&self) -> usize {
+        verdicts(&self.results).len()
+    }
+}
