@@ -31,10 +31,11 @@ import time
 import traceback
 import urllib.error
 import urllib.request
+import uuid
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any, Callable, NoReturn
+from typing import Any, Callable, Iterator, NoReturn
 from xml.etree.ElementTree import Element, TreeBuilder
 from xml.parsers import expat
 
@@ -50,6 +51,9 @@ MARK = "ESCAPEMENT_TEST_CAMPAIGN"
 # A cancelled campaign has ten seconds to say that it stopped. SIGINT comes first: on it pytest still tears fixtures down.
 STOPS = ((signal.SIGINT, 3.0), (signal.SIGTERM, 2.0), (signal.SIGKILL, 2.0))
 LOOK_SECONDS, HEARTBEAT_SECONDS, CALL_SECONDS = 0.2, 2.0, 5.0
+# A request with files may have 64 MiB, including the completion.
+REPORT_BYTES_MAX, UPLOAD_CHUNK_BYTES = 63 * 1024 * 1024, 256 * 1024
+UPLOAD_SECONDS_MAX = 60.0
 PROGRESS_PERCENT = 10
 # The counts that a retry carries over. `passed` includes `flaky`.
 SETTLED = ("passed", "skipped", "flaky")
@@ -491,8 +495,11 @@ class Campaign(threading.Thread):
         """Reports to the node; nothing comes back if it cannot be reached just now."""
         data = encoded({"lease_token": self.token, **body})
         request = urllib.request.Request(f"{self.url}/{what}", data, {"Content-Type": "application/json"})
+        return self.send(what, request, CALL_SECONDS)
+
+    def send(self, what: str, request: urllib.request.Request, timeout: float) -> dict[str, Any] | None:
         try:
-            with urllib.request.urlopen(request, timeout=CALL_SECONDS) as answer:
+            with urllib.request.urlopen(request, timeout=timeout) as answer:
                 told: dict[str, Any] = json.load(answer)
                 return told
         except urllib.error.HTTPError as error:
@@ -533,7 +540,7 @@ class Campaign(threading.Thread):
                 outcome = run_campaign(self.engine.command, self.engine.junit, self.retry, place, self.watch)
                 if outcome.status == BROKEN and (place / "output").exists():
                     outcome.line += "\n" + (place / "output").read_bytes()[-ERROR_BYTES // 2:].decode(errors="replace")
-                self.complete(outcome)
+                self.complete(outcome, report_path(self.engine.junit, place))
             except Refused as why:
                 outcome = Outcome(BROKEN, str(why))
             except Stopped as why:
@@ -542,15 +549,52 @@ class Campaign(threading.Thread):
                     self.complete(outcome)
         print(f"{self.url}: {outcome.line}", flush=True)
 
-    def complete(self, outcome: Outcome) -> None:
+    def complete(self, outcome: Outcome, junit: Path | None = None) -> None:
         report: dict[str, Any] = {"outcome": "succeeded", "result": outcome.result}
         if outcome.status != PASSED:
             error = outcome.line.encode()[:ERROR_BYTES].decode(errors="ignore")
             report.update(outcome="failed", error=error, failure={"class": "exit_code", "code": outcome.status})
         if outcome.failed_items:
             report["failed_items"] = outcome.failed_items
+        if junit and junit.is_file():
+            # Even an empty list is sent. Without one, Escapement would take the failed cases from the report.
+            items = {} if outcome.status == PASSED else {"failed_items": []}
+            try:
+                return self.complete_with_report({**items, **report}, junit)
+            except (Refused, OSError) as why:
+                print(f"{self.url}: completing without the JUnit report, so there are no results by case: {why}", flush=True)
         while not self.call("complete", **report) and time.monotonic() < self.lease_ends:
             time.sleep(1)
+
+    def complete_with_report(self, completion: dict[str, Any], junit: Path) -> None:
+        """Raises Refused or OSError if the report was not delivered."""
+        if junit.stat().st_size > REPORT_BYTES_MAX:
+            raise OSError(f"{junit} is larger than {REPORT_BYTES_MAX >> 20} MiB")
+        boundary = uuid.uuid4().hex
+        part = f"--{boundary}\r\nContent-Disposition: form-data; name="
+        body = b"".join([
+            f'{part}"completion"\r\n\r\n'.encode(), encoded({"lease_token": self.token, **completion}),
+            f'\r\n{part}"junit"; filename="junit.xml"\r\n\r\n'.encode(), junit.read_bytes(),
+            f"\r\n--{boundary}--\r\n".encode(),
+        ])
+        headers = {"Content-Type": f"multipart/form-data; boundary={boundary}", "Content-Length": str(len(body))}
+        # Half of the lease is kept for the completion without the report.
+        seconds = max(CALL_SECONDS, min(UPLOAD_SECONDS_MAX, (self.lease_ends - time.monotonic()) / 2))
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            request = urllib.request.Request(f"{self.url}/complete-with-files", self.with_heartbeats(body), headers)
+            if self.send("complete-with-files", request, seconds):
+                return
+            time.sleep(1)
+        raise OSError(f"the upload kept failing for {seconds:.0f} s")
+
+    def with_heartbeats(self, body: bytes) -> Iterator[bytes]:
+        """Yields the body in chunks, and sends the heartbeats that fall due between them."""
+        for start in range(0, len(body), UPLOAD_CHUNK_BYTES):
+            # The tests have ended, so there is nothing left to stop.
+            with contextlib.suppress(Stopped):
+                self.watch(None)
+            yield body[start:start + UPLOAD_CHUNK_BYTES]
 
 
 class Engine(ThreadingHTTPServer):

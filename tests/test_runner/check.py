@@ -202,6 +202,10 @@ class Check:
         with self.engine("called", self.suite("called", SUITE)) as task:
             ended = self.retried("called", self.run(task))
             same("its first attempt", ended["attempts"][0]["error"].split(":")[0], f"{FAILING} of 20 tests failed")
+            self.cases(ended["id"], total=20, passed=20, flaky=FAILING)
+        once = SUITE.replace('["a blank", ', '["a blank"] or [')
+        with self.engine("called early", [*self.suite("called early", once), "-x"]) as task:
+            same("pytest -x over HTTP ended", self.ended(self.run(task))["status"], "succeeded")
         with self.engine("called endless", self.suite("called endless", ENDLESS)) as task:
             self.cancelled("called endless", task)
             execution, processes = self.waits("called endless", task)

@@ -4,12 +4,16 @@ import asyncio
 import ctypes
 import logging
 import sys
+import tempfile
 import time
 from datetime import date, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 
 from escapement import App, Failure, PermanentError
+
+# Larger than a JSON request may be.
+SCREENSHOT = bytes(range(256)) * 8000
 
 
 def talk(ctx, word: str, day: date = date(2030, 1, 2), note: str | None = None):
@@ -83,10 +87,26 @@ def record(ctx, file: str):
         keys.write(f"{ctx.timer_key}\n")
 
 
+def suite(ctx, raises: bool = False):
+    """The case `pay` fails in the first attempt."""
+    print("testing")
+    pay = f'<testcase classname="shop" name="pay">{"<failure/>" if ctx.attempt == 1 else ""}</testcase>'
+    browse = "" if ctx.retry_items else '<testcase classname="shop" name="browse"/>'
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "report.xml").write_text(f"<testsuite>{pay}{browse}</testsuite>")
+        ctx.add_report(Path(directory, "report.xml"))
+    ctx.add_artifact(SCREENSHOT, "shots/größe 1;%20.png")
+    ctx.add_artifact(b"", "empty")
+    if raises and ctx.attempt == 1:
+        raise Failure("the suite failed")
+    return ctx.retry_items
+
+
 def declare(name):
     app = App(name)
     tasks = {job.__name__: app.task()(job) for job in (talk, traced, broken, endless, hold_gil, gated, record, spans)}
     tasks["flaky"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(flaky)
     tasks["hopeless"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(hopeless)
+    tasks["suite"] = app.task(retry={"max_attempts": 2, "initial_delay": "10ms"})(suite)
     tasks["limited"] = app.task(name="limited", timeout="4s")(endless)
     return SimpleNamespace(app=app, **tasks)

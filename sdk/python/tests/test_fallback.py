@@ -47,6 +47,17 @@ class Worker:
         requests = [self.server.requests.get_nowait() for _ in responses]
         return [(headers["Idempotency-Key"], json.loads(body)) for headers, body in requests]
 
+    def finish_with_file(self, completion):
+        self.sidecar.receive("file", self.lease, ["artifact", "a.txt", "YQ=="])
+        self.lease.finish(completion)
+
+    def upload(self, response):
+        self.server.responses.append(response)
+        [(_, report)] = _batch([self.lease])
+        self.sidecar.upload(self.channel, self.lease, report)
+        headers, body = self.server.requests.get_nowait()
+        return headers["Idempotency-Key"], body
+
 
 def receipt(**fields):
     return 200, {"reports": [{"id": "e", "completed": False, **fields}], "items": []}
@@ -81,6 +92,34 @@ def test_a_job_that_an_older_node_cannot_take_back_runs_or_is_left_to_expire(ser
     worker.lease.finish({"outcome": "interrupted"})
     worker.report(INVALID)
     assert worker.lease.is_released
+
+
+def test_an_upload_is_repeated_unchanged(server):
+    worker = Worker(server)
+    worker.finish_with_file(SUCCEEDED)
+    assert worker.upload(None) == worker.upload((200, {}))
+    assert not worker.sidecar.leases
+
+
+@pytest.mark.parametrize("refusal", [NOT_FOUND, (413, {}), INVALID])
+def test_a_refused_upload_fails_the_job_without_a_retry(server, refusal):
+    worker = Worker(server)
+    worker.finish_with_file(SUCCEEDED)
+    worker.upload(refusal)
+    [(_, request)] = worker.report(receipt(completed=True))
+    completion = request["reports"][0]["completion"]
+    assert (completion["outcome"], completion["failure"]) == ("failed", {"class": "permanent"})
+    assert "files were not stored" in completion["error"] and str(refusal[0]) in completion["error"]
+
+
+def test_a_refused_upload_keeps_the_failure_of_the_job(server):
+    worker = Worker(server)
+    worker.finish_with_file({"outcome": "failed", "error": "x" * 4096, "failed_items": [1]})
+    worker.upload(NOT_FOUND)
+    [(_, request)] = worker.report(receipt(completed=True))
+    completion = request["reports"][0]["completion"]
+    assert completion["error"].startswith("xxx") and completion["error"].endswith("no such route")
+    assert (len(completion["error"]), completion["failed_items"]) == (4096, [1])
 
 
 def test_a_permanent_failure_is_an_ordinary_one_on_an_older_node(server):

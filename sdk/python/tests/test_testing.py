@@ -42,6 +42,39 @@ def test_a_handler_is_called_with_a_test_context(fake):
         remind(ctx, 7)
 
 
+def test_files_are_read_at_once_and_checked(tmp_path):
+    ctx, path = TestContext(), tmp_path / "report.xml"
+    path.write_text("<testsuite/>")
+    ctx.add_report(str(path))
+    path.unlink()
+    ctx.add_artifact(b"a", "logs/a")
+    for name in ("", "/a", "a//b", "./a", "a/..", 'a"', "a\\b", "a\n", "\x85", "\udc80", ".escapement/a", "é" * 513):
+        with pytest.raises(ValueError, match="the file name"):
+            ctx.add_artifact(b"", name)
+    for name in ("report.xml", "logs", "logs/a/b"):
+        with pytest.raises(ValueError, match="already has"):
+            ctx.add_artifact(b"", name)
+    with pytest.raises(ValueError, match="name is required"):
+        ctx.add_report(b"")
+    with pytest.raises(FileNotFoundError):
+        ctx.add_artifact(path, "missing")
+    with pytest.raises(ValueError, match="63 MiB"):
+        ctx.add_artifact(bytes(63 * 1024 * 1024), "large")
+    assert (ctx.reports, ctx.artifacts) == ({"report.xml": b"<testsuite/>"}, {"logs/a": b"a"})
+    for number in range(497):
+        ctx.add_artifact(b"", str(number))
+    with pytest.raises(ValueError, match="499 files"):
+        ctx.add_artifact(b"", "last")
+
+
+def test_fewer_files_fit_if_their_names_are_long():
+    ctx = TestContext()
+    with pytest.raises(ValueError, match="long names"):
+        for number in range(499):
+            ctx.add_artifact(b"", f"{number:066}")
+    assert len(ctx.artifacts) == 494
+
+
 def test_the_clock_stops_at_each_timer(fake):
     remind.set_timer("order-7", delay="30m", order=7)
     fake.advance("29m")

@@ -14,7 +14,7 @@ import pytest
 
 import exactly_once
 from escapement import ApiError, App, JobFailed
-from jobs import declare
+from jobs import SCREENSHOT, declare
 from waiting import SECONDS_MAX, ended, logs, until
 
 
@@ -53,6 +53,18 @@ def test_an_async_job_continues_the_trace(client, tasks):
 def test_a_retry_gets_the_failed_items(client, tasks):
     execution = ended(client, tasks.flaky.run()["id"])
     assert (execution["attempt"], execution["result"]) == (2, ["b"])
+
+
+@pytest.mark.parametrize(("raises", "error"), [(False, "shop::pay"), (True, "the suite failed")])
+def test_files_are_stored_and_failed_cases_are_retried(client, tasks, raises, error):
+    execution = ended(client, tasks.suite.run(raises)["id"])
+    assert (execution["status"], execution["result"]) == ("succeeded", ["shop::pay"])
+    assert error in execution["attempts"][0]["error"]
+    cases = client.list_execution_tests(execution["id"])["items"]
+    assert {case["name"]: case["status"] for case in cases} == {"shop::pay": "flaky", "shop::browse": "passed"}
+    for path, content in {"shots/größe 1;%20.png": SCREENSHOT, "empty": b""}.items():
+        assert b"".join(client.download_artifact(execution["id"], path=path, attempt=1)) == content
+    assert "testing" in logs(client, execution["id"])
 
 
 def test_a_broken_job_fails_with_its_reason(client, tasks):

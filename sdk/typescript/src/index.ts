@@ -8,5 +8,6 @@ export type { HasResult, Json, ResultOptions } from "./result.js";
 export type { SyncOptions, SyncResult } from "./sync.js";
 export type { CancelResult, Run, StartedJob, Task, TimerRequest, WriteOptions } from "./task.js";
 export * from "./verify.js";
+export type { FileSource } from "./worker/files.js";
 export type { Context } from "./worker/job.js";
 export type { WorkOptions } from "./worker/work.js";

@@ -6,6 +6,7 @@ import { connect, type Schemas } from "./client.js";
 import { JobStopped, type StopReason } from "./errors.js";
 import { durationMs } from "./options.js";
 import type { Task } from "./task.js";
+import { readJobFile, type JobFile } from "./worker/files.js";
 import { progressOf, type Context } from "./worker/job.js";
 import type { Progress } from "./worker/messages.js";
 
@@ -17,12 +18,16 @@ type Values = Record<string, unknown>;
 type Named = { readonly name: string };
 type TimerBody = { key: string; in?: string; at?: string; max_delay?: string; parameters?: Values };
 
-export type ContextFields = Partial<Omit<Context, "signal" | "throwIfStopped" | "log" | "progress">>;
+export type ContextFields = Partial<Omit<Context, "signal" | "throwIfStopped" | "log" | "progress" | "addReport" | "addArtifact">>;
 
 export interface TestContext extends Context {
   /** The text of each call of `log`. */
   readonly logs: string[];
   readonly progressReports: Progress[];
+  /** The content of each `addReport` by name. It is not parsed, so a failed case does not fail the job. */
+  readonly reports: Map<string, Uint8Array>;
+  /** The content of each `addArtifact` by name. */
+  readonly artifacts: Map<string, Uint8Array>;
   /** Aborts `signal`. Default: `cancelled`. */
   stop(reason?: StopReason): void;
 }
@@ -30,6 +35,11 @@ export interface TestContext extends Context {
 /** Creates a context that records what a handler reports. */
 export function testContext(fields: ContextFields = {}): TestContext {
   const controller = new AbortController();
+  const files: JobFile[] = [];
+  const record = (file: JobFile) => {
+    files.push(file);
+    (file.kind === "junit" ? ctx.reports : ctx.artifacts).set(file.name, file.content);
+  };
   const ctx: TestContext = {
     executionId: randomUUID(),
     taskName: "test",
@@ -43,9 +53,13 @@ export function testContext(fields: ContextFields = {}): TestContext {
     signal: controller.signal,
     logs: [],
     progressReports: [],
+    reports: new Map(),
+    artifacts: new Map(),
     throwIfStopped: () => controller.signal.throwIfAborted(),
     log: (...values) => void ctx.logs.push(format(...values)),
     progress: (percent, message) => void ctx.progressReports.push(progressOf(percent, message)),
+    addReport: (source, name) => record(readJobFile(files, "junit", source, name)),
+    addArtifact: (source, name) => record(readJobFile(files, "artifact", source, name)),
     stop: (reason = "cancelled") => controller.abort(new JobStopped(reason)),
   };
   return ctx;

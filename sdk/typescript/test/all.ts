@@ -3,6 +3,7 @@ import { after, describe } from "node:test";
 import { clientTests } from "./client.js";
 import { declarationTests } from "./declarations.js";
 import { failoverTests } from "./failover.js";
+import { fileTests } from "./files.js";
 import { cluster } from "./harness.js";
 import { processTests } from "./processes.js";
 import { resultTests } from "./results.js";
@@ -17,6 +18,7 @@ describe("the SDK", { timeout: 300_000 }, () => {
   describe("with all nodes", { concurrency: true }, () => {
     describe("worker processes", processTests);
     describe("worker", { concurrency: 2 }, workerTests);
+    describe("files", { concurrency: 1 }, fileTests);
     describe("results", { concurrency: 1 }, resultTests);
     describe("requests", { concurrency: 1 }, () => {
       describe("declarations", declarationTests);

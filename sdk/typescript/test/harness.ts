@@ -98,7 +98,7 @@ export function lossyProxy(t: TestContext, isLost: (path: string, body: string) 
 /** Forwards requests to the cluster, but refuses those that the last release does not know. */
 export function olderNode(t: TestContext): Promise<string> {
   return serve(t, async (request, response, body) => {
-    if (/\/(exchange|runs)$/.test(request.url ?? "")) return response.writeHead(404).end("{}");
+    if (/\/(exchange|runs|complete-with-files)$/.test(request.url ?? "")) return response.writeHead(404).end("{}");
     if (/[?&]wait=|"(interrupted|not_started|permanent)"/.test(request.url + body)) return response.writeHead(422).end("{}");
     return (await forward(request, body))(response);
   });

@@ -9,6 +9,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._encoding import truncate
 from ._errors import Cancelled
+from ._files import Files, FileSource
 from .models import Leased
 
 PROGRESS_BYTES_MAX = 1024
@@ -35,6 +36,7 @@ class Context:
         self.cancel_reason: CancelReason | None = None
         self._cancelled = threading.Event()
         self._report_progress = report_progress
+        self._files = Files()
 
     @property
     def cancelled(self) -> bool:
@@ -58,6 +60,20 @@ class Context:
             raise ValueError(f"percent must be from 0 to 100, not {percent}")
         whole = None if percent is None else int(percent)
         self._report_progress({"percent": whole, "message": message and truncate(message, PROGRESS_BYTES_MAX)})
+
+    def add_report(self, path_or_bytes: FileSource, name: str | None = None) -> None:
+        """Like `add_artifact`, for a JUnit XML report. A failed case fails the attempt, even if the job returns."""
+        self._files.add("junit", path_or_bytes, name)
+
+    def add_artifact(self, path_or_bytes: FileSource, name: str | None = None) -> None:
+        """Reads a file now, and sends it when the job returns or raises.
+
+        >>> ctx.add_artifact("/tmp/run/checkout.png", "screenshots/checkout.png")
+
+        `name` is a relative path, by default the file's own name. Raises `ValueError` if it is invalid or taken, or
+        beyond 499 files or 63 MiB, `OSError` if the file cannot be read, and `RuntimeError` if the job has ended.
+        """
+        self._files.add("artifact", path_or_bytes, name)
 
     def _cancel(self, reason: CancelReason) -> None:
         self.cancel_reason = reason

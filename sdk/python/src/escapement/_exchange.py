@@ -22,6 +22,8 @@ from ._errors import ApiError, EscapementError, TimerFired, Unreachable
 RETRY_SECONDS_MIN = 0.05
 RETRY_SECONDS_MAX = 1.0
 STREAM_SILENCE_SECONDS_MAX = 60
+# The node stores and parses uploaded files before it responds.
+UPLOAD_SILENCE_SECONDS_MAX = 60
 CODES_WITHOUT_EFFECT = {"no_leader", "busy", "not_ready", "not_member", "too_often"}
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60}
 
@@ -54,6 +56,8 @@ class Exchange:
         if token := self.connection.token():
             self.headers["Authorization"] = f"Bearer {token}"
         silence = STREAM_SILENCE_SECONDS_MAX if self.stream else _poll_seconds(self.call)
+        if self.headers.get("Content-Type", "").startswith("multipart/"):
+            silence = UPLOAD_SILENCE_SECONDS_MAX
         timeout = httpx.Timeout(self.connection.timeout, read=self.connection.timeout + silence)
         return httpx.Request(
             self.call.method,

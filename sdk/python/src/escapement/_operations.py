@@ -401,6 +401,13 @@ class Operations:
             body=body)
 
     @Operation
+    def complete_attempt_with_files(self, id: str, body: bytes, *, content_type: str,
+        idempotency_key: str | None = None) -> Call[m.Execution]:
+        """Completes an attempt, and keeps files as its artifacts."""
+        return Call("POST", "/api/executions/{id}/complete-with-files", {"id": id},
+            headers={"Idempotency-Key": idempotency_key, "Content-Type": content_type}, body=body)
+
+    @Operation
     def extend_lease(self, id: str, body: m.Heartbeat) -> Call[m.LeaseExtension]:
         """Sends a heartbeat: extends the attempt's lease and returns whether the attempt should stop."""
         return Call("POST", "/api/executions/{id}/heartbeat", {"id": id}, body=body)
@@ -455,6 +462,12 @@ class Operations:
         all steps and matrix items."""
         return Call("GET", "/api/executions/{id}/tests", {"id": id}, query={"status": status, "limit": limit,
             "cursor": cursor, "consistency": consistency})
+
+    @Operation
+    def export_execution_tests(self, id: str, *, consistency: str | None = None) -> Call[str]:
+        """Returns the merged results of an execution or a workflow run as one `JUnit` XML report."""
+        return Call("GET", "/api/executions/{id}/tests/export", {"id": id}, query={"consistency": consistency},
+            accept="application/xml")
 
     @Operation
     def list_grants(self, *, limit: int | None = None, cursor: str | None = None,
@@ -953,11 +966,18 @@ class Operations:
             "limit": limit, "consistency": consistency})
 
     @Operation
-    def get_test_history(self, id: str, *, case: str, executions: int | None = None,
-        consistency: str | None = None) -> Call[m.TestHistory]:
+    def get_test_history(self, id: str, *, case: str | None = None, search: str | None = None,
+        executions: int | None = None, consistency: str | None = None) -> Call[m.TestHistory]:
         """Lists the results of one test case in a task's latest executions."""
-        return Call("GET", "/api/scheduled-tasks/{id}/tests/history", {"id": id}, query={"case": case,
+        return Call("GET", "/api/scheduled-tasks/{id}/tests/history", {"id": id}, query={"case": case, "search": search,
             "executions": executions, "consistency": consistency})
+
+    @Operation
+    def get_test_trend(self, id: str, *, executions: int | None = None, group: m.TestGroup | None = None,
+        limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.TestTrend]:
+        """Returns the totals of a task's latest executions, and the cases that failed in any of them, by group."""
+        return Call("GET", "/api/scheduled-tasks/{id}/tests/trend", {"id": id}, query={"executions": executions,
+            "group": group, "limit": limit, "cursor": cursor, "consistency": consistency})
 
     @Operation
     def list_timers(self, id: str, *, limit: int | None = None, cursor: str | None = None,

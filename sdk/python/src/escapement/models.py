@@ -35,8 +35,8 @@ ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": 
     "decided_at": str, "decision": str, "digest": str, "execution_id": str})
 ApprovalDigests = TypedDict("ApprovalDigests", {"artifacts": str, "definition": str, "parameters": str})
 Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bool, "execution_id": str,
-    "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None], "path": str, "sha256": str,
-    "step": str | None})
+    "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None],
+    "matrix": NotRequired[dict[str, Any] | None], "path": str, "sha256": str, "step": str | None})
 Attempt = TypedDict("Attempt", {"cpu_seconds": float | None, "error": str | None, "failure": "Failure | None",
     "finished_at": str | None, "host": NotRequired[str | None], "is_unreachable": NotRequired[bool], "number": int,
     "outcome": str | None, "peak_memory_bytes": int | None, "started_at": str, "worker": str})
@@ -89,9 +89,11 @@ Cluster = TypedDict("Cluster", {"leader": int | None, "majority": bool, "master_
 CompletionReport = TypedDict("CompletionReport", {"error": NotRequired[str | None],
     "failed_items": NotRequired[list[Any] | None], "failure": NotRequired["ReportedFailure | None"], "lease_token": str,
     "outcome": "CompletionOutcome", "result": NotRequired[Any], "retry_after": NotRequired[str | None]})
+CompletionWithFiles = TypedDict("CompletionWithFiles", {"artifact": NotRequired[list[str] | None], "completion": str,
+    "junit": NotRequired[list[str] | None]})
 ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[str]], "command": NotRequired[list[str]],
     "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
-    "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
+    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
     "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
@@ -142,8 +144,8 @@ Figures = TypedDict("Figures", {"counts": dict[str, int], "cpu_seconds": float |
 FireTotals = TypedDict("FireTotals", {"delayed_by_overlap": int, "late": int, "missed": int, "on_time": int,
     "pending": int, "skipped": int, "unexpected": int})
 Fires = TypedDict("Fires", {"fires": list[str], "occurrences": "list[Occurrence]", "timezone": str})
-FlakyTest = TypedDict("FlakyTest", {"failed": int, "flaky": int, "last_execution_id": str, "last_flaky_at": str,
-    "message": str | None, "name": str, "results": int})
+FlakyTest = TypedDict("FlakyTest", {"failed": int, "flaky": int, "full_name": NotRequired[str],
+    "last_execution_id": str, "last_flaky_at": str, "message": str | None, "name": str, "results": int})
 FlakyTests = TypedDict("FlakyTests", {"executions": int, "items": "list[FlakyTest]", "problems": list[str],
     "total": int})
 FormerCompletion = TypedDict("FormerCompletion", {"error": NotRequired[Any], "failed_items": NotRequired[Any],
@@ -167,7 +169,8 @@ HookDelivery = TypedDict("HookDelivery", {"detail": str, "event": "Published | N
     "kept": list[str] | None, "status": str})
 HttpAction = TypedDict("HttpAction", {"body": NotRequired[Any],
     "completion": NotRequired["Completion | FormerCompletion"], "headers": NotRequired[dict[str, str]],
-    "heartbeat_timeout": NotRequired[str | None], "method": NotRequired[str], "type": Literal['http'], "url": str})
+    "heartbeat_timeout": NotRequired[str | None], "junit": NotRequired[bool], "method": NotRequired[str],
+    "type": Literal['http'], "url": str})
 ImportStep = TypedDict("ImportStep", {"epoch": NotRequired[int | None], "step": str})
 Incident = TypedDict("Incident", {"acknowledged_by": str | None, "acknowledged_until": str | None, "count": int,
     "escalation_step": int, "event": str, "execution_id": str | None, "kind": str, "number": int, "reason": str,
@@ -359,7 +362,7 @@ RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "rule": str
 Run = TypedDict("Run", {"finished_at": str | None, "id": str, "started_at": str | None, "status": "RunStanding",
     "steps": "list[Step]", "task_id": str})
 RunRequest = TypedDict("RunRequest", {"parameters": NotRequired[dict[str, Any] | None]})
-RunRetry = TypedDict("RunRetry", {"from": NotRequired[str | None]})
+RunRetry = TypedDict("RunRetry", {"failed_cases": NotRequired[bool | None], "from": NotRequired[str | None]})
 SchedulesTrigger = TypedDict("SchedulesTrigger", {"schedules": list[dict[str, Any]], "type": Literal['schedules']})
 Secret = TypedDict("Secret", {"allow": NotRequired["SecretScope | None"], "name": str, "updated_at": str,
     "updated_by": str, "version": int})
@@ -437,12 +440,21 @@ TenantMove = TypedDict("TenantMove", {"attempts_on_source": int, "copied_events"
     "phase": "TenantPhase", "problem": str | None, "shard": str, "source": str | None, "target": str | None,
     "warnings": NotRequired[list[str]]})
 TestCase = TypedDict("TestCase", {"attempts": int, "duration_ms": int | None, "execution_id": str,
-    "matrix": dict[str, Any] | None, "message": str | None, "name": str, "scheduled_at": str, "status": "TestStatus",
-    "step": str | None})
+    "full_name": NotRequired[str], "matrix": dict[str, Any] | None, "message": str | None, "name": str,
+    "scheduled_at": str, "status": "TestStatus", "step": str | None})
+TestCaseTrend = TypedDict("TestCaseTrend", {"group": "TestGroup", "last_failure": "TestCase",
+    "results": "list[TestStatus | None]", "since": int})
 TestCounts = TypedDict("TestCounts", {"failed": int, "flaky": int, "passed": int, "skipped": int, "total": int})
+TestGroupCounts = TypedDict("TestGroupCounts", {"fixed": int, "flaky": int, "newly_failing": int, "others": int,
+    "still_failing": int})
 TestHistory = TypedDict("TestHistory", {"executions": int, "items": "list[TestCase]", "problems": list[str]})
 TestResults = TypedDict("TestResults", {"counts": "TestCounts", "items": "list[TestCase]",
     "next_cursor": NotRequired[str | None], "problems": list[str]})
+TestRun = TypedDict("TestRun", {"counts": NotRequired["TestCounts | None"], "duration_ms": NotRequired[int | None],
+    "execution_id": str, "is_incomplete": bool, "number": NotRequired[int | None], "scheduled_at": str, "status": str,
+    "title": NotRequired[str | None]})
+TestTrend = TypedDict("TestTrend", {"groups": "TestGroupCounts", "items": "list[TestCaseTrend]",
+    "next_cursor": NotRequired[str | None], "problems": list[str], "runs": "list[TestRun]"})
 TimeStep = TypedDict("TimeStep", {"at": str, "figures": "Figures"})
 Timer = TypedDict("Timer", {"at": str, "execution_id": str, "first_set_at": str, "key": str,
     "parameters": NotRequired[dict[str, Any] | None], "set_by": str, "task_id": str})
@@ -519,3 +531,4 @@ RunStanding: TypeAlias = Literal['running', 'succeeded', 'failed', 'cancelled', 
 TenantPhase: TypeAlias = Literal['unmoved', 'copying', 'handed_over', 'draining', 'completed', 'aborted', 'importing',
     'deleted', 'unknown']
 TestStatus: TypeAlias = Literal['failed', 'flaky', 'passed', 'skipped']
+TestGroup: TypeAlias = Literal['newly_failing', 'still_failing', 'flaky', 'fixed']

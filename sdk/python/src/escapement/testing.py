@@ -64,6 +64,16 @@ class TestContext(Context):
             cast(Leased, execution), lambda report: self.progress_reports.append((report["percent"], report["message"]))
         )
 
+    @property
+    def reports(self) -> dict[str, bytes]:
+        """The content of each `add_report` by name. It is not parsed, so a failed case does not fail the job."""
+        return {file.name: file.content for file in self._files.added if file.kind == "junit"}
+
+    @property
+    def artifacts(self) -> dict[str, bytes]:
+        """The content of each `add_artifact` by name."""
+        return {file.name: file.content for file in self._files.added if file.kind == "artifact"}
+
     def cancel(self, reason: CancelReason = "cancelled") -> None:
         """Tells the handler to stop."""
         self._cancel(reason)

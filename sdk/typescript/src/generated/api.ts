@@ -1162,6 +1162,29 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/executions/{id}/complete-with-files": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Completes an attempt, and keeps files as its artifacts.
+         * @description Failed cases in its test reports fail the attempt, and are the `retry_items` of the next one unless the
+         *     completion has `failed_items`. The request may have 64 MiB.
+         *
+         *     Requires `queues.work` (granted by the role `operator`).
+         */
+        post: operations["complete_attempt_with_files"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/executions/{id}/heartbeat": {
         parameters: {
             query?: never;
@@ -1298,6 +1321,26 @@ export interface paths {
          * @description Requires `tasks.read` (granted by the role `viewer`).
          */
         get: operations["list_execution_tests"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/tests/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the merged results of an execution or a workflow run as one `JUnit` XML report.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["export_execution_tests"];
         put?: never;
         post?: never;
         delete?: never;
@@ -2660,6 +2703,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/tests/trend": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the totals of a task's latest executions, and the cases that failed in any of them, by group.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_test_trend"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/timers": {
         parameters: {
             query?: never;
@@ -3537,6 +3600,8 @@ export interface components {
             latest: boolean;
             /** @description Its target, if it is a symbolic link. Its content is then empty. */
             link?: string | null;
+            /** @description The values of that item. */
+            matrix?: Record<string, unknown> | null;
             /**
              * @description Its path below the program's working directory.
              * @example dist/app.tar.gz
@@ -4086,6 +4151,15 @@ export interface components {
             /** @description The minimum delay before the next attempt: a duration such as `90s`, up to one day. */
             retry_after?: string | null;
         };
+        /** @description A completion with files. The `filename` of each is its path among the attempt's artifacts. */
+        CompletionWithFiles: {
+            /** @description Other files. */
+            artifact?: string[] | null;
+            /** @description The first part: the JSON of a completion, with the outcome `succeeded` or `failed`. */
+            completion: string;
+            /** @description `JUnit` XML reports. */
+            junit?: string[] | null;
+        };
         /** @description Runs a container on a host that allows its image. */
         ContainerAction: {
             /** @description Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`. */
@@ -4103,6 +4177,8 @@ export interface components {
              * @example docker.io/library/alpine:3.20
              */
             image: string;
+            /** @description The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory. */
+            junit?: string | null;
             /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
             kill_grace?: string | null;
             /** @description Its resource limits. */
@@ -4687,8 +4763,10 @@ export interface components {
         FlakyTest: {
             /** @description How often it failed in the end. */
             failed: number;
-            /** @description How often it failed and then passed. */
+            /** @description How often it failed and then passed: on a retry, or in a later run if it keeps changing. */
             flaky: number;
+            /** @description Its name after those of its suites, which identifies it in its step and matrix item. */
+            full_name?: string;
             /**
              * Format: uuid
              * @description The execution in which it was last flaky.
@@ -4929,6 +5007,8 @@ export interface components {
              * @example 1m
              */
             heartbeat_timeout?: string | null;
+            /** @description Whether the target delivers a `JUnit` XML report: as its response, or with its callback. Default: false. */
+            junit?: boolean;
             /** @description The HTTP method. Default: `POST`. */
             method?: string;
             /**
@@ -5493,6 +5573,8 @@ export interface components {
                 latest: boolean;
                 /** @description Its target, if it is a symbolic link. Its content is then empty. */
                 link?: string | null;
+                /** @description The values of that item. */
+                matrix?: Record<string, unknown> | null;
                 /**
                  * @description Its path below the program's working directory.
                  * @example dist/app.tar.gz
@@ -7521,6 +7603,8 @@ export interface components {
         };
         /** @description Where a run of a workflow continues. */
         RunRetry: {
+            /** @description Whether each step and matrix item that failed repeats only its failed test cases. Default: false. */
+            failed_cases?: boolean | null;
             /** @description The step to repeat, with all that follow it. Without it, the run continues from what failed. */
             from?: string | null;
         };
@@ -8279,6 +8363,8 @@ export interface components {
              * @description The execution that ran it. In a workflow, that of the step or matrix item.
              */
             execution_id: string;
+            /** @description Its name after those of its suites, which identifies it in its step and matrix item. */
+            full_name?: string;
             /** @description The matrix item; null without a matrix. */
             matrix: Record<string, unknown> | null;
             /** @description Its last failure, or why it was skipped. */
@@ -8292,6 +8378,17 @@ export interface components {
             /** @description The step's name; null outside a workflow. */
             step: string | null;
         };
+        /** @description One test case over the runs. */
+        TestCaseTrend: {
+            /** @description Its group. */
+            group: components["schemas"]["TestGroup"];
+            /** @description The case in the last run in which it failed. */
+            last_failure: components["schemas"]["TestCase"];
+            /** @description Its status in each of `runs`; null if the run did not report it. */
+            results: (components["schemas"]["TestStatus"] | null)[];
+            /** @description The position in `runs` since which it fails or passes, or at which it was last flaky. */
+            since: number;
+        };
         /** @description Numbers of test cases. */
         TestCounts: {
             /** @description Cases that failed in the end. */
@@ -8304,6 +8401,24 @@ export interface components {
             skipped: number;
             /** @description The sum of `passed`, `failed` and `skipped`. */
             total: number;
+        };
+        /**
+         * @description What has become of a test case that failed at least once.
+         * @enum {string}
+         */
+        TestGroup: "newly_failing" | "still_failing" | "flaky" | "fixed";
+        /** @description Numbers of test cases by group. */
+        TestGroupCounts: {
+            /** @description Cases that pass again. */
+            fixed: number;
+            /** @description Cases that passed on a retry, or keep changing between runs. */
+            flaky: number;
+            /** @description Cases that began to fail in the last 7 runs. */
+            newly_failing: number;
+            /** @description The other cases of the latest run. */
+            others: number;
+            /** @description Cases that have failed for longer. */
+            still_failing: number;
         };
         /** @description The results of one test case in a task's latest executions. */
         TestHistory: {
@@ -8325,11 +8440,51 @@ export interface components {
             /** @description Why the results may be incomplete, such as a missing report or an unreachable node. */
             problems: string[];
         };
+        /** @description The totals of one run. */
+        TestRun: {
+            counts?: components["schemas"]["TestCounts"] | null;
+            /**
+             * Format: int64
+             * @description How long it took.
+             */
+            duration_ms?: number | null;
+            /**
+             * Format: uuid
+             * @description Its execution, which retention may have removed.
+             */
+            execution_id: string;
+            /** @description Whether the results of a step or attempt are missing, so that the counts say too little. */
+            is_incomplete: boolean;
+            /**
+             * Format: int64
+             * @description Its number among the runs of its task.
+             */
+            number?: number | null;
+            /** @description Its scheduled time. */
+            scheduled_at: string;
+            /** @description The status of its execution. */
+            status: string;
+            /** @description Its title. */
+            title?: string | null;
+        };
         /**
          * @description The status of a test case after all attempts.
          * @enum {string}
          */
         TestStatus: "failed" | "flaky" | "passed" | "skipped";
+        /** @description The test results of a task's latest runs. */
+        TestTrend: {
+            /** @description The numbers of all cases by group, whatever the filter and the page. */
+            groups: components["schemas"]["TestGroupCounts"];
+            /** @description The cases on this page, by group. Each step and matrix item counts separately. */
+            items: components["schemas"]["TestCaseTrend"][];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+            /** @description Why the results may be incomplete. */
+            problems: string[];
+            /** @description The runs, from the oldest. */
+            runs: components["schemas"]["TestRun"][];
+        };
         /** @description The statistics of one time step. */
         TimeStep: {
             /** @description The start time. */
@@ -11243,6 +11398,73 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    complete_attempt_with_files: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "multipart/form-data": components["schemas"]["CompletionWithFiles"];
+            };
+        };
+        responses: {
+            /** @description The execution */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Execution"];
+                };
+            };
+            /** @description Neither a token nor a target's lease token was sent */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Execution not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The attempt has already ended or is held by another worker */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     extend_lease: {
         parameters: {
             query?: never;
@@ -11581,6 +11803,42 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TestResults"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    export_execution_tests: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/xml": string;
                 };
             };
             /** @description Not found */
@@ -13514,7 +13772,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The run has not ended, no step failed, or its history is incomplete */
+            /** @description The run has not ended, no step failed, or its history or its failed cases are not known */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -15045,9 +15303,11 @@ export interface operations {
     };
     get_test_history: {
         parameters: {
-            query: {
-                /** @description The case's name */
-                case: string;
+            query?: {
+                /** @description The case's name or full name. Either this or `search` is required */
+                case?: string;
+                /** @description A part of the name, or the id that the runner prints; up to 20 cases match */
+                search?: string;
                 /** @description How many of the latest executions to read, 1 to 500 (default 30) */
                 executions?: number;
                 /** @description `linearizable`, or `local` to read this node's state */
@@ -15069,6 +15329,50 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TestHistory"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_test_trend: {
+        parameters: {
+            query?: {
+                /** @description How many of the latest executions to read, 1 to 500 (default 30) */
+                executions?: number;
+                /** @description Only the cases of this group */
+                group?: components["schemas"]["TestGroup"];
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The runs, and a page of cases */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestTrend"];
                 };
             };
             /** @description Not found */

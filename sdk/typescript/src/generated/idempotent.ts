@@ -21,6 +21,7 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "POST /api/executions/{id}/approve",
   "POST /api/executions/{id}/cancel",
   "POST /api/executions/{id}/complete",
+  "POST /api/executions/{id}/complete-with-files",
   "POST /api/executions/{id}/reject",
   "POST /api/executions/{id}/retry",
   "DELETE /api/grants/{name}",

@@ -5,8 +5,9 @@
 //
 // Most jobs end before their first heartbeat and write nothing, so an attempt starts with nothing but one timer.
 import type { Schemas } from "../client.js";
-import type { ApiError, StopReason } from "../errors.js";
+import { ApiError, type StopReason } from "../errors.js";
 import type { Exchange } from "./exchange.js";
+import { encodeForm, type JobFile } from "./files.js";
 import { ERROR_BYTES_MAX } from "./job.js";
 import { STOP_REASONS, type FromLeaseThread, type Report } from "./messages.js";
 import { truncate } from "./output.js";
@@ -16,6 +17,8 @@ import { Uploads } from "./uploads.js";
 /** Bounds how long a cancellation takes to arrive. */
 const HEARTBEAT_INTERVAL_MS_MAX = 5_000;
 const INVALID_REPORT_STATUSES = [400, 413, 422];
+/** How long a failed upload of files is repeated. */
+const UPLOAD_MS_MAX = 300_000;
 
 interface Environment {
   exchange: Exchange;
@@ -61,11 +64,17 @@ export class Attempt {
     return true;
   }
 
-  async finish(jobReport: Report): Promise<void> {
+  async finish(jobReport: Report, files?: JobFile[]): Promise<void> {
     this.#isJobRunning = false;
     // The result matters more than the output, so it keeps half of the remaining time.
     if (this.#uploads) await this.#uploads.close((this.#expiresAt - performance.now()) / 2);
-    const report = this.#reportOf(jobReport);
+    let report = this.#reportOf(jobReport);
+    // An attempt that is handed back, lost or timed out keeps no files.
+    if (files && (report?.outcome === "succeeded" || report?.outcome === "failed")) {
+      const problem = await this.#completeWithFiles(report, files);
+      if (problem) this.#warn(problem);
+      report = problem ? failedWithoutFiles(report, problem) : undefined;
+    }
     const rejection = report && (await this.#complete(report));
     if (report && rejection) await this.#recover(report, rejection);
     this.#clearTimers();
@@ -109,6 +118,26 @@ export class Attempt {
           return error.status === 409 && mayBeRepeated ? undefined : error;
         }
         if (failures === 0) this.#warn(`cannot report the result, retrying: ${String(error)}`);
+        await pause(retryDelay(failures));
+      }
+    }
+  }
+
+  /** Returns why the files were not stored, in which case the attempt still has to be completed. */
+  async #completeWithFiles(report: Report, files: JobFile[]): Promise<string | undefined> {
+    const form = encodeForm({ ...report, lease_token: this.execution.lease_token }, files);
+    const deadline = performance.now() + UPLOAD_MS_MAX;
+    for (let failures = 0; ; failures++) {
+      try {
+        await this.environment.exchange.completeWithFiles(this.execution, form);
+        return undefined;
+      } catch (error) {
+        if (isPermanent(error) || performance.now() > deadline) {
+          const hint = error instanceof ApiError && error.status === 404 ? " (the node may be too old to accept files)" : "";
+          const cause = error instanceof Error ? error.message : String(error);
+          return truncate(`the job's files were not stored${hint}: ${cause}`, ERROR_BYTES_MAX / 4);
+        }
+        if (failures === 0) this.#warn(`cannot upload the job's files, retrying: ${String(error)}`);
         await pause(retryDelay(failures));
       }
     }
@@ -159,6 +188,13 @@ export class Attempt {
     const { task_name, id } = this.execution;
     this.environment.post({ type: "warning", text: `${task_name}, execution ${id}: ${text}` });
   }
+}
+
+function failedWithoutFiles(report: Report, problem: string): Report {
+  // A retry would repeat work that was done.
+  if (report.outcome === "succeeded") return { outcome: "failed", error: problem, failure: { class: "permanent" } };
+  const ownError = truncate(report.error ?? "failed", ERROR_BYTES_MAX - Buffer.byteLength(`; ${problem}`));
+  return { ...report, error: `${ownError}; ${problem}` };
 }
 
 function isInvalid(rejection: ApiError | undefined): boolean {

@@ -5,6 +5,7 @@
 import { randomUUID } from "node:crypto";
 import type { Schemas } from "../client.js";
 import { ApiError } from "../errors.js";
+import type { Form } from "./files.js";
 import type { Line, Progress, Report, Settings } from "./messages.js";
 import type { Call, Nodes } from "./nodes.js";
 import { isPermanent, pause, retryDelay } from "./retry.js";
@@ -19,6 +20,8 @@ const LINGER_MS = 2;
 const UNSUPPORTED_STATUSES = [403, 404, 405];
 /** How long until `exchange` is tried again, since the node may have been upgraded. */
 const UNSUPPORTED_MS = 60_000;
+/** An upload gets the time that it needs at this rate, in addition to the usual timeout. */
+const UPLOAD_BYTES_PER_MS_MIN = 256;
 
 type Lease = Pick<Schemas["LeasedJob"], "id" | "lease_token" | "traceparent">;
 type Part = "heartbeat" | "output" | "completion";
@@ -60,8 +63,8 @@ export class Exchange {
   /** Waits for up to `max` jobs. A repetition with the same `key` returns the same ones. */
   async poll(max: number, key: string): Promise<Schemas["LeasedJob"][]> {
     const { queue, name, leaseMs, pollMs } = this.settings;
-    const json = JSON.stringify({ worker: name, max, lease: `${leaseMs}ms`, wait: `${pollMs}ms` });
-    const call = { target: queue, json, timeoutMs: pollMs + failoverMs(this.settings), headers: { "idempotency-key": key } };
+    const body = JSON.stringify({ worker: name, max, lease: `${leaseMs}ms`, wait: `${pollMs}ms` });
+    const call = { target: queue, body, timeoutMs: pollMs + failoverMs(this.settings), headers: { "idempotency-key": key } };
     if (performance.now() >= this.#unsupportedUntil) {
       try {
         return (await this.nodes.post("/api/workers/{queue}/exchange", call)).items;
@@ -93,9 +96,9 @@ export class Exchange {
   }
 
   async progress({ id, lease_token }: Lease, progress: Progress): Promise<void> {
-    const json = JSON.stringify({ ...progress, lease_token });
+    const body = JSON.stringify({ ...progress, lease_token });
     const { timeoutMs } = this.settings.connection;
-    await this.nodes.post("/api/executions/{id}/progress", { target: id, json, timeoutMs });
+    await this.nodes.post("/api/executions/{id}/progress", { target: id, body, timeoutMs });
   }
 
   complete({ id, lease_token, traceparent }: Lease, report: Report): Promise<unknown> {
@@ -105,12 +108,19 @@ export class Exchange {
     });
   }
 
+  /** Bypasses the batches, so that it delays no other report. */
+  async completeWithFiles({ id, traceparent }: Lease, { body, headers }: Form): Promise<void> {
+    const timeoutMs = this.settings.connection.timeoutMs + Math.ceil(body.length / UPLOAD_BYTES_PER_MS_MIN);
+    const call = { target: id, body, timeoutMs, headers: { ...headers, traceparent } };
+    await this.nodes.post("/api/executions/{id}/complete-with-files", call);
+  }
+
   #timeoutMs(part: Part): number {
     return part === "heartbeat" ? failoverMs(this.settings) : this.settings.connection.timeoutMs;
   }
 
   #enqueue(part: Part, id: string, body: object, post: (call: Call) => Promise<Exchanged>): Promise<Exchanged> {
-    const sendAlone = () => post({ target: id, json: JSON.stringify(body), timeoutMs: this.#timeoutMs(part) });
+    const sendAlone = () => post({ target: id, body: JSON.stringify(body), timeoutMs: this.#timeoutMs(part) });
     if (performance.now() < this.#unsupportedUntil) return sendAlone();
     return new Promise((resolve, reject) => {
       this.#queues[part].push({ json: JSON.stringify({ id, [part]: body }), sendAlone, resolve, reject });
@@ -158,8 +168,8 @@ export class Exchange {
   async #send(part: Part, batch: Pending[], max: number): Promise<Schemas["LeasedJob"][]> {
     const { queue, name, leaseMs } = this.settings;
     const reports = batch.map((pending) => pending.json).join(",");
-    const json = `{"worker":${JSON.stringify(name)},"max":${max},"lease":"${leaseMs}ms","reports":[${reports}]}`;
-    const call = { target: queue, json, timeoutMs: this.#timeoutMs(part), headers: { "idempotency-key": randomUUID() } };
+    const body = `{"worker":${JSON.stringify(name)},"max":${max},"lease":"${leaseMs}ms","reports":[${reports}]}`;
+    const call = { target: queue, body, timeoutMs: this.#timeoutMs(part), headers: { "idempotency-key": randomUUID() } };
     for (let failures = 0; ; failures++) {
       try {
         const response = await this.nodes.post("/api/workers/{queue}/exchange", call);

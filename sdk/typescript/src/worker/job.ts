@@ -3,6 +3,7 @@ import { format, inspect } from "node:util";
 import type { Schemas } from "../client.js";
 import { JobFailure, JobStopped, PermanentError } from "../errors.js";
 import { currentJob } from "./capture.js";
+import { readJobFile, type FileSource, type JobFile } from "./files.js";
 import { STOP_REASONS, type Progress, type Report, type ToLeaseThread } from "./messages.js";
 import { JobOutput, truncate } from "./output.js";
 
@@ -33,6 +34,16 @@ export interface Context {
   log(...values: unknown[]): void;
   /** Reports progress from 0 to 100. Frequent reports are merged. */
   progress(percent: number, message?: string): void;
+  /** Like `addArtifact`, for a JUnit XML report. A failed case fails the attempt, even if the handler returns. */
+  addReport(pathOrBytes: FileSource, name?: string): void;
+  /**
+   * Reads a file now, and sends it when the handler returns or throws. `name` is a relative path, by default the file's own name.
+   *
+   * @example ctx.addArtifact("/tmp/run/checkout.png", "screenshots/checkout.png");
+   * @throws TypeError if the name is invalid or taken, and RangeError beyond 499 files or 63 MiB.
+   * @throws Error if the file cannot be read, or the job has ended.
+   */
+  addArtifact(pathOrBytes: FileSource, name?: string): void;
 }
 
 export type Handler = (ctx: Context, parameters: unknown) => unknown;
@@ -50,6 +61,8 @@ const SIGNAL_PROPERTY = {
 export class Job {
   /** Created on first use, because it costs more than an empty job. */
   #lazyController: AbortController | undefined;
+  #files: JobFile[] | undefined;
+  #hasEnded = false;
 
   constructor(
     private readonly job: number,
@@ -97,9 +110,16 @@ export class Job {
       report = failureOf(error);
     }
     output.close();
+    this.#hasEnded = true;
     // Not batched, because the next job may block the event loop.
-    const isPlain = report.outcome === "succeeded" && report.result === undefined;
-    this.post(isPlain ? job : { type: "finish", job, report: asJson(report) });
+    const isPlain = report.outcome === "succeeded" && report.result === undefined && !this.#files;
+    this.post(isPlain ? job : { type: "finish", job, report: asJson(report), files: this.#files });
+  }
+
+  #addFile(kind: JobFile["kind"], source: FileSource, name: string | undefined): void {
+    if (this.#hasEnded) throw new Error("cannot add a file: the job has ended");
+    const file = readJobFile(this.#files ?? [], kind, source, name);
+    (this.#files ??= []).push(file);
   }
 
   #context(output: JobOutput): Context {
@@ -122,6 +142,8 @@ export class Job {
       progress: (percent, message) => {
         this.post({ type: "progress", job: this.job, progress: progressOf(percent, message) });
       },
+      addReport: (source, name) => this.#addFile("junit", source, name),
+      addArtifact: (source, name) => this.#addFile("artifact", source, name),
     };
     return Object.defineProperty(context, "signal", SIGNAL_PROPERTY) as typeof context & Context;
   }

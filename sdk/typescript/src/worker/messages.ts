@@ -1,6 +1,7 @@
 // Messages between the application's thread, which runs the jobs, and the lease thread, which calls the cluster.
 import type { Connection, Schemas } from "../client.js";
 import type { StopReason } from "../errors.js";
+import type { JobFile } from "./files.js";
 
 export interface Settings {
   connection: Connection;
@@ -44,7 +45,7 @@ export type ToLeaseThread =
   | number
   | { type: "line"; job: number; line: Line }
   | { type: "progress"; job: number; progress: Progress }
-  | { type: "finish"; job: number; report: Report }
+  | { type: "finish"; job: number; report: Report; files?: JobFile[] }
   | { type: "drain" }
   | { type: "interrupt" };
 

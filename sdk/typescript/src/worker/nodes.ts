@@ -11,7 +11,8 @@ import { problemOf, TRANSIENT_STATUSES } from "../transport.js";
 export interface Call {
   /** The value of the path's parameter. */
   target: string;
-  json: string;
+  /** JSON, unless `headers` has another content type. */
+  body: string | Buffer;
   timeoutMs: number;
   headers?: Record<string, string>;
 }
@@ -79,7 +80,7 @@ export class Nodes {
           resolve({ status: response.statusCode ?? 0, text });
         });
       });
-      request.end(call.json);
+      request.end(call.body);
     });
   }
 }

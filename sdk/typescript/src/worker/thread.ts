@@ -8,6 +8,7 @@ import { parentPort, receiveMessageOnPort, workerData } from "node:worker_thread
 import type { Schemas } from "../client.js";
 import { Attempt } from "./attempt.js";
 import { Exchange, LEASES_PER_REQUEST_MAX, type Slots } from "./exchange.js";
+import type { JobFile } from "./files.js";
 import type { FromLeaseThread, Report, Settings, ToLeaseThread } from "./messages.js";
 import { Nodes } from "./nodes.js";
 import { isPermanent, pause, retryDelay } from "./retry.js";
@@ -50,7 +51,7 @@ function receive(message: ToLeaseThread): void {
     case "progress":
       return attempts.get(message.job)?.uploads.setProgress(message.progress);
     case "finish":
-      return finish(message.job, message.report);
+      return finish(message.job, message.report, message.files);
     case "drain":
       return draining.abort();
     case "interrupt":
@@ -59,8 +60,8 @@ function receive(message: ToLeaseThread): void {
   }
 }
 
-function finish(job: number, report: Report): void {
-  void attempts.get(job)?.finish(report).then(() => release(job));
+function finish(job: number, report: Report, files?: JobFile[]): void {
+  void attempts.get(job)?.finish(report, files).then(() => release(job));
 }
 
 function release(job: number): void {

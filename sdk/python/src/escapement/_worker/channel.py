@@ -9,6 +9,7 @@ from .._client import Client
 from .._encoding import encode
 from .._errors import ApiError, EscapementError
 from ..models import Leased
+from .upload import Upload
 
 REPORTS_MAX = 1000
 # How long to use single calls before trying `exchange` again, because nodes are upgraded under a running worker.
@@ -63,7 +64,7 @@ class Channel:
         error = ApiError(problem["status"], problem) if problem else None
         return Receipt(response.get("output"), response.get("heartbeat"), response["completed"], error)
 
-    def send_singly(self, report: dict[str, Any]) -> Receipt:
+    def send_singly(self, report: dict[str, Any], files: Upload | None = None) -> Receipt:
         output = heartbeat = None
         try:
             if upload := report.get("output"):
@@ -72,7 +73,9 @@ class Channel:
                     return Receipt(output)
             if "heartbeat" in report:
                 heartbeat = self.client.extend_lease(report["id"], report["heartbeat"])
-            if completion := report.get("completion"):
+            if files:
+                files.send(self.client, report["id"], report["completion"])
+            elif completion := report.get("completion"):
                 key = hashlib.sha256(encode([report["id"], completion])).hexdigest()
                 self.client.complete_attempt(report["id"], completion, idempotency_key=key)
         except EscapementError as error:

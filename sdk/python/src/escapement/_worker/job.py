@@ -24,6 +24,7 @@ from .._task import Task, encode_result
 from ..models import Leased
 from .capture import LineWriter, writer
 from .lease import ERROR_BYTES_MAX
+from .upload import chunks
 
 # How long a blocking job has to notice its cancellation, before `Cancelled` is raised in its thread.
 INTERRUPT_SECONDS = 3
@@ -59,6 +60,11 @@ class Job:
             completion = self.failure(error)
         finally:
             lines.flush()
+            files = self.context._files.close()
+            # An attempt that is handed back, lost or timed out keeps no files.
+            if files and completion and completion["outcome"] in ("succeeded", "failed"):
+                for chunk in chunks(files):
+                    self.send("file", chunk)
             self.send("finish", completion)
 
     def call(self, task: Task[..., Any]) -> object:

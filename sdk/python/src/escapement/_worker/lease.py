@@ -14,6 +14,7 @@ from .._errors import PERMANENT_FAILURE, ApiError, EscapementError
 from ..models import Leased
 from .channel import Receipt, is_refusal
 from .output import Output
+from .upload import Upload
 
 # Bounds how long a cancellation takes to reach the job.
 HEARTBEAT_SECONDS_MAX = 2.0
@@ -23,6 +24,8 @@ RETRY_SECONDS = 0.25
 FLUSH_SECONDS_MAX = 15
 # A new leader renews every lease, so a result is worth sending long after the lease seems to have expired.
 COMPLETE_SECONDS_MAX = 600
+# How long a failed upload of files is repeated. The rest of the time above is for reporting that it failed.
+UPLOAD_SECONDS_MAX = 300
 # A load balancer that alternates between nodes could rewind an upload forever.
 REWINDS_MAX = 10
 ERROR_BYTES_MAX = 4096
@@ -51,6 +54,7 @@ class Lease:
         self.progress: Any = None
         self.sent_progress: Any = None
         self.completion: Any = None
+        self.files: Upload | None = None
         self.completions_sent = 0
         self.finished_at: float | None = None
         self.heartbeat_due = now + heartbeat_interval(seconds)
@@ -149,6 +153,8 @@ class Lease:
             self.is_released = True
         elif "output" in report and receipt.output is None and receipt.error:
             self.on_output_error(receipt.error)
+        elif "completion" in report and receipt.error and self.files:
+            self.on_upload_error(receipt.error, is_repeated=is_repeated)
         elif "completion" in report and receipt.error:
             self.on_completion_error(receipt.error, is_repeated=is_repeated)
         elif receipt.output:
@@ -171,6 +177,29 @@ class Lease:
             self.warn(f"cannot send output: {error}")
         if self.finished_for(FLUSH_SECONDS_MAX if error.retryable else 0):
             self.skips_output, self.report_due = True, 0
+
+    def on_upload_error(self, error: EscapementError, *, is_repeated: bool) -> None:
+        # Not `_is_stale`: an older node responds with `not_found`, because it lacks the route.
+        if isinstance(error, ApiError) and error.status == 409:
+            self.on_completion_error(error, is_repeated=is_repeated)
+        elif is_refusal(error) or self.finished_for(UPLOAD_SECONDS_MAX):
+            self.fail_without_files(error)
+        else:
+            self.warn(f"cannot upload the job's files, retrying: {error}")
+
+    def fail_without_files(self, error: EscapementError) -> None:
+        hint = (
+            " (the node may be too old to accept files)" if isinstance(error, ApiError) and error.status == 404 else ""
+        )
+        message = truncate(f"the job's files were not stored{hint}: {error}", ERROR_BYTES_MAX // 4)
+        self.warn(message)
+        self.files = None
+        if self.completion["outcome"] == "succeeded":
+            # The job has done its work, and must not run again.
+            self.finish({"outcome": "failed", "error": message, "failure": PERMANENT_FAILURE})
+        else:
+            own_error = truncate(self.completion["error"], ERROR_BYTES_MAX - len(f"; {message}".encode()))
+            self.finish(self.completion | {"error": f"{own_error}; {message}"})
 
     def on_completion_error(self, error: EscapementError, *, is_repeated: bool) -> None:
         is_invalid = isinstance(error, ApiError) and error.status in (400, 413, 422)

@@ -1,7 +1,8 @@
 """The child process: leases executions while slots are free, and sends their reports in batches.
 
 Polls, reports and heartbeats have a thread each, so that neither a long poll nor a large upload delays a heartbeat.
-A busy worker does not poll: the request that completes jobs also leases their successors.
+A busy worker does not poll: the request that completes jobs also leases their successors. A completion with files is
+sent by a thread of its own, so that it delays no other report.
 
 Invariant: running jobs and slots that are reserved for a request in flight never exceed the concurrency.
 """
@@ -19,13 +20,14 @@ import threading
 import time
 import traceback
 import uuid
-from typing import Any
+from typing import Any, TypeAlias
 
 from .._client import Client
 from .._errors import ApiError, EscapementError
 from ..models import Leased
 from .channel import REPORTS_MAX, Channel, Receipt, is_refusal
 from .lease import COMPLETE_SECONDS_MAX, REPORT_SECONDS, RETRY_SECONDS, Lease, heartbeat_interval
+from .upload import Upload
 
 # A shutdown waits for the current poll, because aborting it could drop an execution that was just leased.
 POLL_WAIT = "2s"
@@ -37,6 +39,9 @@ BATCH_BYTES_MAX = 512 * 1024
 BATCH_SECONDS = 0.05
 EXPIRY_CHECK_SECONDS = 0.1
 PARENT_CHECK_SECONDS = 1
+UPLOAD_RETRY_SECONDS = 2
+
+Batch: TypeAlias = list[tuple[Lease, dict[str, Any]]]
 
 
 class Sidecar:
@@ -81,6 +86,9 @@ class Sidecar:
             lease.output.append(*value)
         elif lease and kind == "progress":
             lease.progress = value
+        elif lease and kind == "file":
+            lease.files = lease.files or Upload()
+            lease.files.append(*value)
         elif lease:
             lease.finish(value)
             self.job_finished.notify()
@@ -140,17 +148,39 @@ class Sidecar:
             with_progress = [lease for lease in due if lease.has_progress]
             list(channel.threads.map(lambda lease: lease.send_progress(self.client), with_progress))
             with self.lock:
-                batch = _batch(due)
+                batch = self.start_uploads(channel, _batch(due))
                 # A completion that had to be repeated keeps its slot, which bounds the unreported results.
                 completing = sum("completion" in report and lease.completions_sent == 1 for lease, report in batch)
                 slots = self.free_slots(completing) if completing and not self.draining.is_set() else 0
                 self.reserved += slots
             executions = self.deliver(channel, batch, slots) if batch else []
             with self.lock:
-                self.leases = {attempt: lease for attempt, lease in self.leases.items() if not lease.is_released}
                 self.accept(executions, slots)
-                if self.free_slots():
-                    self.slot_freed.notify()
+                self.remove_released()
+
+    def remove_released(self) -> None:
+        self.leases = {attempt: lease for attempt, lease in self.leases.items() if not lease.is_released}
+        if self.free_slots():
+            self.slot_freed.notify()
+
+    def start_uploads(self, channel: Channel, batch: Batch) -> Batch:
+        """Starts sending the completions that have files, and returns the other reports."""
+        others = []
+        for lease, report in batch:
+            if lease.files and "completion" in report:
+                lease.report_due = math.inf
+                threading.Thread(target=self.upload, args=[channel, lease, report]).start()
+            else:
+                others.append((lease, report))
+        return others
+
+    def upload(self, channel: Channel, lease: Lease, report: dict[str, Any]) -> None:
+        receipt = channel.send_singly(report, lease.files)
+        with self.lock:
+            lease.report_due = time.monotonic() + UPLOAD_RETRY_SECONDS
+            lease.on_report(report, receipt, is_repeated=False)
+            self.remove_released()
+            self.job_finished.notify()
 
     def wait_for_reports(self) -> list[Lease]:
         with self.lock:
@@ -162,7 +192,7 @@ class Sidecar:
                 # Waking at least this often also finds the leases that were added meanwhile.
                 self.job_finished.wait(min(max(soonest - now, BATCH_SECONDS), REPORT_SECONDS))
 
-    def deliver(self, channel: Channel, batch: list[tuple[Lease, dict[str, Any]]], slots: int) -> list[Leased]:
+    def deliver(self, channel: Channel, batch: Batch, slots: int) -> list[Leased]:
         """Repeats the request unchanged until it gets a response, because a lost one may have held leases."""
         request = self.worker | {"max": slots, "reports": [report for _, report in batch]}
         key, deadline, is_repeated = str(uuid.uuid4()), time.monotonic() + COMPLETE_SECONDS_MAX, False
@@ -211,7 +241,7 @@ class Sidecar:
                         lease.lose()
 
 
-def _batch(due: list[Lease]) -> list[tuple[Lease, dict[str, Any]]]:
+def _batch(due: list[Lease]) -> Batch:
     """Takes the reports that fit into one request. The other leases stay due."""
     batch, bytes_left = [], BATCH_BYTES_MAX
     for lease in due:
