@@ -53,6 +53,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/scheduled-tasks/{id}", "viewer", 404, ""),
     ("PUT", "/api/scheduled-tasks/{id}", "admin", 404, TASK),
     ("DELETE", "/api/scheduled-tasks/{id}", "admin", 404, ""),
+    ("GET", "/api/scheduled-tasks/{id}/versions", "viewer", 404, ""),
+    ("POST", "/api/scheduled-tasks/{id}/rollback", "admin", 404, r#"{"version": 1}"#),
     ("POST", "/api/scheduled-tasks/{id}/run", "operator", 404, ""),
     ("POST", "/api/scheduled-tasks/{id}/runs", "operator", 404, r#"{"runs": [{}]}"#),
     ("POST", "/api/scheduled-tasks/{id}/pause", "operator", 404, ""),

@@ -21,6 +21,8 @@ fn the_openapi_document_lists_every_endpoint() {
         ("/api/scheduled-tasks/{id}/run", &["post"]),
         ("/api/scheduled-tasks/{id}/pause", &["post"]),
         ("/api/scheduled-tasks/{id}/resume", &["post"]),
+        ("/api/scheduled-tasks/{id}/versions", &["get"]),
+        ("/api/scheduled-tasks/{id}/rollback", &["post"]),
         ("/api/scheduled-tasks/{id}/next", &["get"]),
         ("/api/scheduled-tasks/{id}/explain", &["get"]),
         ("/api/scheduled-tasks/{id}/events", &["get"]),

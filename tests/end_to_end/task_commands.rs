@@ -96,3 +96,39 @@ fn an_input_names_a_predecessor() {
     let execution = eventually("it follows", || executions(&api, &text(&created, "id")).pop());
     assert_eq!(await_status(&api, &text(&execution, "id"), "succeeded")["result"], json!({ "number": 42 }));
 }
+
+#[test]
+fn a_task_is_rolled_back_to_a_version_from_its_history() {
+    let development = Development::start();
+    let api = development.api();
+    let task = |status, words: &[&str]| run_cli(&api, &[&["task"], words].concat(), None).expect(status);
+    task(0, &["create", "dump", "--shell", "true", "--env", "DB_PASSWORD=hunter2"]);
+    let first = all_tasks(&api).remove(0);
+    let path = format!("/api/scheduled-tasks/{}", text(&first, "id"));
+    task(0, &["update", "dump", "--env", "DB_PASSWORD=hunter3"]);
+    task(0, &["update", "dump", "--timeout", "7m", "--label", "team=qa"]);
+    task(0, &["pause", "dump"]);
+
+    let history = task(0, &["history", "dump"]).out;
+    let rows: Vec<&str> = history.lines().skip(1).filter_map(|row| row.rsplit("  ").next()).collect();
+    assert_eq!(rows, ["labels, timeout", "action", "(created)"], "{history}");
+    let page = api.get(&format!("{path}/versions?limit=2"));
+    assert_eq!(page["items"][1]["changed"], json!(["action"]));
+    let rest = api.get(&format!("{path}/versions?limit=2&cursor={}", text(&page, "next_cursor")));
+    assert_eq!((&rest["items"][0]["version"], &rest["next_cursor"]), (&json!(1), &Value::Null));
+
+    assert!(task(0, &["diff", "dump"]).out.starts_with("version 2 -> 3: labels, timeout\n"));
+    let planned = task(0, &["rollback", "dump", "--to", "1", "--dry-run"]).out;
+    assert!(planned.contains("(changed)") && !planned.contains("hunter"), "{planned}");
+    assert!(task(1, &["rollback", "dump", "--to", "4"]).err.contains("version 4 has been pruned or never"));
+    api.post(&format!("{path}/rollback"), &json!({ "version": 4 })).expect(404);
+    api.post(&format!("{path}/rollback"), &json!({ "version": 0 })).expect(422);
+    assert_eq!(api.get(&path)["version"], 3);
+
+    assert!(task(0, &["rollback", "dump", "--to", "1"]).out.contains("rolled back"));
+    let restored = api.get(&path);
+    assert_eq!((&restored["version"], &restored["state"]), (&json!(4), &json!("paused")));
+    for field in ["action", "timeout", "labels"] {
+        assert_eq!(restored[field], first[field]);
+    }
+}

@@ -27,7 +27,7 @@ use crate::handlers::limits::{breakers, gates, quotas};
 use crate::handlers::monitors::{self, ping_keys, pings};
 use crate::handlers::reports::{self, statistics};
 use crate::handlers::schedules::{self, calendars, occurrences};
-use crate::handlers::tasks::{self, apply, batch, bulk, by_name};
+use crate::handlers::tasks::{self, apply, batch, bulk, by_name, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
 use crate::handlers::{agent_protocol, alerts, hooks, notifications, secrets, test_results, timers};
@@ -80,6 +80,8 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(tasks::get, token(Read, Task)),
     operation!(tasks::update, token(ChangeTasks, Task)),
     operation!(tasks::delete, token(ChangeTasks, Task)),
+    operation!(versions::list, token(Read, Task)),
+    operation!(versions::roll_back, token(ChangeTasks, Task)),
     operation!(tasks::run, token(OperateTasks, Task)),
     operation!(tasks::run_many, token(OperateTasks, Task)),
     operation!(tasks::pause, token(OperateTasks, Task)),

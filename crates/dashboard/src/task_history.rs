@@ -2,7 +2,7 @@
 //! one.
 
 use askama::Template;
-use escapement_api::problem::Problem;
+use escapement_api::handlers::find_version;
 use escapement_domain::identifier::TaskId;
 use escapement_service::{Caller, Consistency, DefinitionVersion};
 
@@ -102,13 +102,7 @@ pub(crate) async fn latest_versions(visitor: &Visitor, id: TaskId) -> Vec<Versio
 
 /// One version of the task that the path names.
 pub(crate) async fn version(visitor: &Visitor, version: u32) -> Result<DefinitionVersion, PageError> {
-    let service = &visitor.call.service;
-    let found =
-        service.task_service().definitions(&visitor.caller, visitor.call.task()?, Some(version), 1).await?;
-    let found = found.into_iter().find(|found| found.version == version);
-    found.ok_or_else(|| {
-        Problem::not_found(format!("version {version} has been pruned or never existed")).into()
-    })
+    Ok(find_version(&visitor.call, &visitor.caller, version).await?)
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {

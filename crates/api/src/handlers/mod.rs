@@ -19,3 +19,5 @@ pub mod test_results;
 pub(crate) mod timers;
 pub(crate) mod workers;
 pub(crate) mod workflows;
+
+pub use tasks::versions::find_version;

@@ -13,3 +13,4 @@ pub(crate) mod task_ref;
 pub(crate) mod task_run;
 pub(crate) mod task_selection;
 pub(crate) mod task_view;
+pub(crate) mod versions;

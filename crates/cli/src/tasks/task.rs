@@ -27,6 +27,7 @@ use super::task_ref::TaskRef;
 use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{Names, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table};
+use super::versions::VersionCommand;
 use crate::arguments::completion::task_names;
 use crate::arguments::document::read_task;
 use crate::arguments::time_input::parse_instant;
@@ -156,6 +157,8 @@ pub(crate) enum TaskCommand {
     #[command(after_long_help = ping::EXAMPLES)]
     Ping(TaskName),
     #[command(flatten)]
+    Version(VersionCommand),
+    #[command(flatten)]
     Occurrence(OccurrenceCommand),
     #[command(flatten)]
     Backfill(BackfillCommand),
@@ -277,6 +280,7 @@ impl TaskCommand {
                 explanation::print(&client.execute(&request).await?, client, screen).await
             }
             Self::Ping(task) => ping::run(task.find(client).await?, client, screen).await,
+            Self::Version(command) => command.run(client, screen).await,
             Self::Occurrence(command) => command.run(client, screen).await,
             Self::Backfill(command) => command.run(client, screen).await,
         }

@@ -98,7 +98,12 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "get_execution list_execution_logs list_failure_causes list_artifacts download_artifact",
     ),
     (Bearer, "tasks.read", LabelOfExecution, "list_execution_tests export_execution_tests"),
-    (Bearer, "tasks.read", LabelOfTask, "list_flaky_tests get_test_history get_test_trend"),
+    (
+        Bearer,
+        "tasks.read",
+        LabelOfTask,
+        "list_task_versions list_flaky_tests get_test_history get_test_trend",
+    ),
     (Bearer, "tasks.read", AnyLabel, "list_approvals"),
     (Bearer, "tasks.read", LabelOfExecution, "get_approval approve_execution reject_execution"),
     (
@@ -118,7 +123,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "create_task create_tasks apply_tasks put_task_by_name plan_task_by_name",
     ),
     (Bearer, CHANGE, AnyLabel, "delete_task_by_name"),
-    (Bearer, CHANGE, LabelOfTask, "update_task delete_task"),
+    (Bearer, CHANGE, LabelOfTask, "update_task roll_back_task delete_task"),
     (Bearer, OPERATE, NoReach, "cancel_run retry_run acknowledge_problem acknowledge_incident"),
     (Bearer, OPERATE, AnyLabel, "retry_dead_letters"),
     (

@@ -3,3 +3,4 @@
 pub mod apply;
 pub mod bulk;
 pub mod task;
+pub mod version;

@@ -945,6 +945,14 @@ class Operations:
         return Call("POST", "/api/scheduled-tasks/{id}/resume", {"id": id})
 
     @Operation
+    def roll_back_task(self, id: str, body: m.Rollback, *, if_match: str | None = None,
+        idempotency_key: str | None = None) -> Call[m.Task]:
+        """Saves an earlier definition of a task as its next version. It is validated and authorized like any update. A
+        paused task stays paused."""
+        return Call("POST", "/api/scheduled-tasks/{id}/rollback", {"id": id}, headers={"If-Match": if_match,
+            "Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
     def run_task(self, id: str, body: m.RunRequest | None = None, *, wait: str | None = None,
         idempotency_key: str | None = None) -> Call[m.Execution]:
         """Runs a task manually. Its overlap policy applies."""
@@ -1010,6 +1018,14 @@ class Operations:
         """Sets a timer, or replaces the pending one with the same key."""
         return Call("PUT", "/api/scheduled-tasks/{id}/timers/{key}", {"id": id, "key": key},
             headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
+    def list_task_versions(self, id: str, *, newest: int | None = None, limit: int | None = None,
+        cursor: str | None = None, consistency: str | None = None) -> Call[m.ListTaskVersion]:
+        """Lists the versions of a task's definition, newest first, and at most 100 in a page. The list ends at the
+        first version whose event was pruned."""
+        return Call("GET", "/api/scheduled-tasks/{id}/versions", {"id": id}, query={"newest": newest, "limit": limit,
+            "cursor": cursor, "consistency": consistency})
 
     @Operation
     def forecast_load(self, *, horizon: str | None = None, step: str | None = None, all: bool | None = None,

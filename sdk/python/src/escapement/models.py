@@ -245,6 +245,7 @@ ListRevokedToken = TypedDict("ListRevokedToken", {"items": "list[RevokedToken]",
     "next_cursor": NotRequired[str | None]})
 ListSecret = TypedDict("ListSecret", {"items": "list[Secret]", "next_cursor": NotRequired[str | None]})
 ListTask = TypedDict("ListTask", {"items": "list[Task]", "next_cursor": NotRequired[str | None]})
+ListTaskVersion = TypedDict("ListTaskVersion", {"items": "list[TaskVersion]", "next_cursor": NotRequired[str | None]})
 ListTimer = TypedDict("ListTimer", {"items": "list[Timer]", "next_cursor": NotRequired[str | None]})
 ListUndeliveredMessage = TypedDict("ListUndeliveredMessage", {"items": "list[UndeliveredMessage]",
     "next_cursor": NotRequired[str | None]})
@@ -357,6 +358,7 @@ RetryOn = TypedDict("RetryOn", {"connection": NotRequired[bool], "exit_codes": N
     "http_status": NotRequired[list[str]], "other": NotRequired[bool], "signal": NotRequired[bool],
     "timeout": NotRequired[bool]})
 RevokedToken = TypedDict("RevokedToken", {"expires_at": str | None, "jti": str, "revoked_at": str, "revoked_by": str})
+Rollback = TypedDict("Rollback", {"version": int})
 RruleTrigger = TypedDict("RruleTrigger", {"dst": NotRequired["Dst"], "rule": str, "start": NotRequired[str | None],
     "timezone": NotRequired[str], "type": Literal['rrule']})
 Run = TypedDict("Run", {"finished_at": str | None, "id": str, "started_at": str | None, "status": "RunStanding",
@@ -427,6 +429,8 @@ TaskLoan = TypedDict("TaskLoan", {"host": str, "recalled": bool, "unreported": i
 TaskPlan = TypedDict("TaskPlan", {"change": "Change", "task": "TaskDefinition", "warnings": list[str]})
 TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": NotRequired[dict[str, str]],
     "names": NotRequired[list[str]], "opt_in": NotRequired[bool]})
+TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[str] | None,
+    "definition": "TaskDefinition", "version": int})
 TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
 Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
     "phase": "TenantPhase", "shard": str, "target": str | None})

@@ -2623,6 +2623,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/{id}/rollback": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Saves an earlier definition of a task as its next version. It is validated and authorized like any update. A
+         *     paused task stays paused.
+         * @description Requires `tasks.change` (granted by the role `admin`); for the caller's own tasks, `tasks.change-own` (granted by the role `editor`).
+         */
+        post: operations["roll_back_task"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/{id}/run": {
         parameters: {
             query?: never;
@@ -2786,6 +2807,27 @@ export interface paths {
          * @description Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
         delete: operations["cancel_timer"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/scheduled-tasks/{id}/versions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists the versions of a task's definition, newest first, and at most 100 in a page. The list ends at the first
+         *     version whose event was pruned.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_task_versions"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -6344,6 +6386,27 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description A page of a list. */
+        List_TaskVersion: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When it took effect. */
+                at: string;
+                /** @description Who wrote it. */
+                by: string;
+                /** @description The fields that differ from the previous version. Null for the oldest known version. */
+                changed: string[] | null;
+                /** @description The definition. Credentials are masked for callers who may not change the task. */
+                definition: components["schemas"]["TaskDefinition"];
+                /**
+                 * Format: int32
+                 * @description The version, starting at 1.
+                 */
+                version: number;
+            }[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
         List_Timer: {
             /** @description The items on this page. */
             items: {
@@ -7537,6 +7600,14 @@ export interface components {
             /** @description Who revoked the token. */
             revoked_by: string;
         };
+        /** @description The version to return to. */
+        Rollback: {
+            /**
+             * Format: int32
+             * @description An earlier version of the task.
+             */
+            version: number;
+        };
         /** @description At the local times of a recurrence rule (RFC 5545), such as every other Friday. */
         RruleTrigger: {
             /** @description How daylight saving time changes are handled. */
@@ -8219,6 +8290,22 @@ export interface components {
             names?: string[];
             /** @description Only tasks that list this notification in their `notify`. */
             opt_in?: boolean;
+        };
+        /** @description One version of a task's definition. */
+        TaskVersion: {
+            /** @description When it took effect. */
+            at: string;
+            /** @description Who wrote it. */
+            by: string;
+            /** @description The fields that differ from the previous version. Null for the oldest known version. */
+            changed: string[] | null;
+            /** @description The definition. Credentials are masked for callers who may not change the task. */
+            definition: components["schemas"]["TaskDefinition"];
+            /**
+             * Format: int32
+             * @description The version, starting at 1.
+             */
+            version: number;
         };
         /** @description A Microsoft Teams workflow that posts the messages it receives. */
         TeamsChannel: {
@@ -15158,6 +15245,67 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    roll_back_task: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The `ETag` of the version that is to be replaced */
+                "If-Match"?: string | null;
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["Rollback"];
+            };
+        };
+        responses: {
+            /** @description The updated task */
+            200: {
+                headers: {
+                    ETag?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Task"];
+                };
+            };
+            /** @description The task or the version was not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The version does not match */
+            412: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The earlier definition is no longer valid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     run_task: {
         parameters: {
             query?: {
@@ -15636,6 +15784,48 @@ export interface operations {
             };
             /** @description The key is invalid */
             422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_task_versions: {
+        parameters: {
+            query?: {
+                /** @description Leave out later versions */
+                newest?: number;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The task's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_TaskVersion"];
+                };
+            };
+            /** @description Not found */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };

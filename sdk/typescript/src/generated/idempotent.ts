@@ -59,6 +59,7 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "POST /api/scheduled-tasks/{id}/backfill",
   "DELETE /api/scheduled-tasks/{id}/backfills/{backfill}",
   "POST /api/scheduled-tasks/{id}/occurrences",
+  "POST /api/scheduled-tasks/{id}/rollback",
   "POST /api/scheduled-tasks/{id}/run",
   "POST /api/scheduled-tasks/{id}/runs",
   "POST /api/scheduled-tasks/{id}/timers/bulk",

@@ -1,6 +1,6 @@
 //! Tasks as code: `apply` and `export`, and the files that they read and write.
 
-mod action_difference;
+pub(crate) mod action_difference;
 pub(crate) mod apply;
 pub(crate) mod apply_order;
 pub(crate) mod apply_report;
