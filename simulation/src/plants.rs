@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 58] = [
+    pub const ALL: [(&str, Self); 59] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -59,6 +59,7 @@ impl Plant {
         ("skipped-finally", Self::Program(Bug::SkippedFinally)),
         ("uncancelled-call", Self::Program(Bug::UncancelledCall)),
         ("unshared-pool", Self::Program(Bug::UnsharedPool)),
+        ("undetected-deadlock", Self::Program(Bug::UndetectedDeadlock)),
         ("forgotten-item-failure", Self::Program(Bug::ForgottenItemFailure)),
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
         ("unrecorded-test-results", Self::Program(Bug::UnrecordedTestResults)),

@@ -260,6 +260,12 @@ fn a_call_that_does_not_share_the_pool_of_its_caller_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn an_undetected_deadlock_is_found() {
+    check_found(Plant::Program(Bug::UndetectedDeadlock), Profile::Workflows, 1, &["run-status"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_forgotten_failure_of_a_matrix_item_is_found() {
     check_found(
         Plant::Program(Bug::ForgottenItemFailure),

@@ -119,6 +119,8 @@ pub enum Bug {
     UncancelledCall,
     /// A called execution waits for a pool that its caller holds.
     UnsharedPool,
+    /// Runs that wait for each other do so for ever.
+    UndetectedDeadlock,
     /// The test results of an attempt that is not retried are not recorded.
     UnrecordedTestResults,
 }

@@ -152,6 +152,9 @@ impl ExecutionModel {
             Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. } => {
                 (Stage::Ended { succeeded: false }, before == Stage::Queued)
             }
+            Event::TaskFailed { cause: GiveUpCause::Deadlock { .. }, .. } => {
+                (Stage::Ended { succeeded: false }, matches!(before, Stage::Queued | Stage::Held))
+            }
             Event::TaskFailed { .. } | Event::TaskLost { .. } => (Stage::Ended { succeeded: false }, may_end),
             Event::TaskTimedOut { .. } | Event::TaskCancelled { .. } => {
                 (Stage::Ended { succeeded: false }, !matches!(before, Stage::Ended { .. }))

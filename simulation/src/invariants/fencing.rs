@@ -75,7 +75,10 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
 fn accepted(event: &Event) -> Option<(ExecutionId, &AttemptEnded, Ended)> {
     match event {
         // It ends without an attempt.
-        Event::TaskFailed { cause: GiveUpCause::HostUnavailable { .. }, .. } => None,
+        Event::TaskFailed {
+            cause: GiveUpCause::HostUnavailable { .. } | GiveUpCause::Deadlock { .. },
+            ..
+        } => None,
         Event::TaskCompleted { execution, ended, .. } => Some((*execution, ended, Ended::Succeeded)),
         Event::TaskTimedOut { execution, ended: Some(ended), .. } if ended.failure.is_some() => {
             Some((*execution, ended, Ended::Failed))

@@ -146,6 +146,7 @@ impl RetryState {
             }
             GiveUpCause::HostWait { .. } => self.rules.requirement.host().is_some(),
             GiveUpCause::NoPing { .. } => false,
+            GiveUpCause::Deadlock { .. } => self.rules.claims.is_some() || self.rules.is_workflow(),
             GiveUpCause::StepFailed { .. } | GiveUpCause::CalleeFailed { .. } => self.rules.is_workflow(),
             GiveUpCause::Rejected { .. } | GiveUpCause::ApprovalExpired { .. } => {
                 matches!(self.rules.requirement, Requirement::Approval { .. })

@@ -126,7 +126,7 @@ pub enum InstanceRequest {
     Withdraw(Vec<AttemptId>),
     /// An administrator cancels an execution without waiting for its hosts.
     Abandon(ExecutionId),
-    /// Runs wait only for silent hosts, and hold up other runs.
+    /// Runs hold up others while they wait only for silent hosts, or for those runs.
     EndStalls(Vec<ExecutionId>),
 }
 

@@ -261,6 +261,11 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// It is a step or a call, and waited for something that could only become free after its own run.
+    Deadlock {
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl GiveUpCause {
@@ -276,6 +281,7 @@ impl GiveUpCause {
             Self::OutcomeUnknown => "outcome_unknown",
             Self::StepFailed { .. } => "step_failed",
             Self::CalleeFailed { .. } => "call_failed",
+            Self::Deadlock { .. } => "deadlock",
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::HostWait { .. } => "host_wait",
             Self::Rejected { .. } => "rejected",
@@ -292,6 +298,7 @@ impl GiveUpCause {
             Self::ExecutionTimeout => "it did not finish within its time limit (execution_timeout)",
             Self::QueueTimeout => "no worker picked it up in time (queue_timeout)",
             Self::CalleeFailed { .. } => "the called task failed",
+            Self::Deadlock { .. } => "runs waited for each other",
             Self::StepFailed { .. } => "a step of the workflow failed",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: fail)",
             Self::HostWait { .. } => "its host was offline, drained or busy for too long (hosts.wait)",

@@ -64,7 +64,10 @@ impl Replica {
             Event::Placement(placement) => self.evolve_placement(record, placement),
             Event::Chain(run_event) => self.evolve_chain(record, run_event),
             Event::ZoneDataAdopted(version) => self.zone_data = version.clone(),
-            Event::FormatAdopted(version, _) => self.format = *version,
+            Event::FormatAdopted(version, _) => {
+                self.format = *version;
+                self.queue.adopt_format(*version);
+            }
             Event::Corrected(what) => self.evolve_correction(record, what),
             Event::Security(event) => self.evolve_security(record, event),
             Event::Notification(event) => self.evolve_notifications(record, event),

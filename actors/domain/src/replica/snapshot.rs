@@ -259,7 +259,8 @@ impl Replica {
         let numbered =
             tenants.iter().zip(0..).map(|(tenant, number)| (tenant.name.clone(), TenantId(number)));
         let workers: Workers = workers.into_iter().collect();
-        let queue = Queue::restore(queue, &workers, executions.values().map(|open| &**open));
+        let mut queue = Queue::restore(queue, &workers, executions.values().map(|open| &**open));
+        queue.adopt_format(header.format);
         let mut backlogs = Backlogs::default();
         for open in executions.values() {
             backlogs.opened(open, tasks.get(open.slot).is_some_and(|task| task.id == open.task));

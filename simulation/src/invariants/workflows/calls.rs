@@ -100,9 +100,9 @@ impl CallChecker {
         self.runs.extend(event.execution().zip(rules));
         let Event::TaskFailed { execution, ended, .. } = event else { return Ok(()) };
         let error = ended.error.as_deref().filter(|error| error.starts_with("deadlock")).unwrap_or_default();
-        let mut pools = self.runs.get(execution).into_iter().flat_map(|rules| rules.pools());
-        let is_own = self.steps.get(execution) == Some(&CalleeState::NotStarted)
-            && pools.any(|pool| error.contains(&format!("`{pool}`")));
+        let step = self.callers.get(execution).unwrap_or(execution);
+        let mut pools = self.runs.get(step).into_iter().flat_map(|rules| rules.pools());
+        let is_own = pools.any(|pool| error.contains(&format!("`{pool}`")));
         ensure(!is_own, "call", || format!("{execution} is refused for a pool that its run holds"))
     }
 

@@ -85,7 +85,7 @@ impl Queue {
         self.reclassify(gate, open, |queue, running| {
             queue.change(tenant, |tenant_queue| {
                 let mut limit_state = LimitState::new(capacity, version, at);
-                running.iter().for_each(|(id, amount)| limit_state.take(*id, *amount));
+                running.iter().for_each(|(open, amount)| limit_state.take(open, *amount));
                 tenant_queue.limits.insert(gate.clone(), limit_state);
                 tenant_queue.touch_all();
             });
@@ -113,7 +113,7 @@ impl Queue {
         &mut self,
         gate: &ConcurrencyLimit,
         open: impl Iterator<Item = &'a Execution>,
-        change: impl FnOnce(&mut Self, &[(ExecutionId, u32)]),
+        change: impl FnOnce(&mut Self, &[(&Execution, u32)]),
     ) {
         let mut waiting = Vec::new();
         let mut running = Vec::new();
@@ -121,7 +121,7 @@ impl Queue {
             let Some(share) = gate.share_of(execution) else { continue };
             match execution.stage {
                 Stage::Queued if *gate != ConcurrencyLimit::Tenant => waiting.push(execution),
-                Stage::Running(_) | Stage::RunningSteps { .. } => running.push((execution.id, share)),
+                Stage::Running(_) | Stage::RunningSteps { .. } => running.push((execution, share)),
                 _ => {}
             }
         }

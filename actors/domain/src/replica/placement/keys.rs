@@ -23,7 +23,7 @@ use crate::task::claims::PerKey;
 
 /// A task and the digest of a parameter's value. Values can be large, and a key can outlive its executions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Key(TaskId, [u8; 16]);
+pub(in crate::replica) struct Key(TaskId, [u8; 16]);
 
 impl Key {
     /// The key of an execution and its limits; `None` if its definition has no `per_key`.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::rate_window::RateWindow;
 use super::shares::OVERTAKES_MAX;
 use crate::codec::Since;
+use crate::execution::state::Execution;
 use crate::identifier::ExecutionId;
 use crate::rate::Rate;
 use crate::timestamp::Timestamp;
@@ -43,6 +44,8 @@ pub struct LimitState {
     /// How many executions have overtaken the oldest waiting one since an oldest one last passed.
     pub(super) passed: u32,
     held: u64,
+    /// The part of `held` that runs of workflows have.
+    held_by_runs: u64,
     pub(super) window: Option<RateWindow>,
 }
 
@@ -59,7 +62,16 @@ pub(super) struct LimitSnapshot {
 
 impl LimitState {
     pub(super) fn new(capacity: u32, version: u32, updated_at: Timestamp) -> Self {
-        Self { capacity, version, updated_at, holders: BTreeMap::new(), passed: 0, held: 0, window: None }
+        Self {
+            capacity,
+            version,
+            updated_at,
+            holders: BTreeMap::new(),
+            passed: 0,
+            held: 0,
+            held_by_runs: 0,
+            window: None,
+        }
     }
 
     /// The amount in use.
@@ -92,17 +104,22 @@ impl LimitState {
             && self.window.as_ref().is_none_or(|window| window.has(amount))
     }
 
-    pub(super) fn take(&mut self, execution: ExecutionId, amount: u32) {
-        if let Some(before) = self.holders.insert(execution, amount) {
-            self.held -= u64::from(before);
-        }
-        self.held += u64::from(amount);
+    /// Whether `amount` is not available before a workflow ends.
+    pub(super) fn is_kept_by_runs(&self, amount: u32) -> bool {
+        self.held_by_runs + u64::from(amount) > u64::from(self.capacity)
     }
 
-    pub(super) fn release(&mut self, execution: ExecutionId) {
-        if let Some(amount) = self.holders.remove(&execution) {
-            self.held -= u64::from(amount);
-        }
+    pub(super) fn take(&mut self, execution: &Execution, amount: u32) {
+        self.release(execution);
+        self.holders.insert(execution.id, amount);
+        self.held += u64::from(amount);
+        self.held_by_runs += u64::from(amount) * u64::from(execution.rules.is_workflow());
+    }
+
+    pub(super) fn release(&mut self, execution: &Execution) {
+        let amount = u64::from(self.holders.remove(&execution.id).unwrap_or(0));
+        self.held -= amount;
+        self.held_by_runs -= amount * u64::from(execution.rules.is_workflow());
     }
 
     /// Whether the oldest execution goes first because it was overtaken too often.

@@ -16,6 +16,7 @@
 mod breakers;
 mod change;
 mod classes;
+mod demands;
 mod external;
 mod hosts;
 mod keys;
@@ -24,6 +25,7 @@ mod queue;
 mod rate_limit;
 mod rate_window;
 mod rates;
+mod reservations;
 mod shares;
 mod tenant_queue;
 mod transfer;
@@ -31,6 +33,7 @@ mod waits;
 mod worker;
 
 pub use self::breakers::{Breaker, BreakerState};
+pub(super) use self::demands::{Demand, Resource};
 pub(super) use self::hosts::HostLane;
 pub use self::limits::{ConcurrencyLimit, LimitState};
 pub use self::queue::{Queue, QueueSnapshot};

@@ -47,6 +47,8 @@ pub struct Queue {
     pub(super) reported: BTreeSet<(TenantId, Arc<str>)>,
     /// The first renewal of a rate of each tenant.
     pub(super) renewals: BTreeSet<(Timestamp, TenantId)>,
+    /// Whether [reservations](TenantQueue::reservations) leave room for the steps of running workflows.
+    pub(super) spares_runs: bool,
 }
 
 /// The tenant order for one kind of worker.
@@ -188,7 +190,7 @@ impl Queue {
         let lanes = &mut self.lanes;
         let attended = &self.attended;
         let hosts = &mut self.hosts;
-        tenant_queue.settle(|requirement| match requirement {
+        tenant_queue.settle(self.spares_runs, |requirement| match requirement {
             Requirement::Queue(queue) => attended.contains_key(&(tenant, queue.clone())),
             Requirement::Workflow { .. } => true,
             Requirement::Host(needs, _) => hosts.matching(tenant, needs).next().is_some(),

@@ -186,7 +186,7 @@ impl TenantQueue {
     fn take(&mut self, execution: &Execution) {
         for (gate, amount) in self.held_by(execution) {
             if let Some(limit_state) = self.limits.get_mut(&gate) {
-                limit_state.take(execution.id, amount);
+                limit_state.take(execution, amount);
                 self.unsettled = true;
             }
         }
@@ -201,7 +201,7 @@ impl TenantQueue {
         self.change_running(execution, -1);
         for (gate, _) in self.held_by(execution) {
             if let Some(limit_state) = self.limits.get_mut(&gate) {
-                limit_state.release(execution.id);
+                limit_state.release(execution);
                 self.unsettled = true;
             }
         }
@@ -311,7 +311,7 @@ impl TenantQueue {
     /// Determines which queue classes may pass their limits. `has_worker` says whether a node could run such
     /// an attempt or an external worker is waiting for it. A class without a worker is in no wait list,
     /// unless an external worker holds a lease from its queue.
-    pub(super) fn settle(&mut self, has_worker: impl Fn(&Requirement) -> bool) {
+    pub(super) fn settle(&mut self, spares_runs: bool, has_worker: impl Fn(&Requirement) -> bool) {
         if !std::mem::take(&mut self.unsettled) {
             return;
         }
@@ -324,27 +324,14 @@ impl TenantQueue {
             return;
         }
         self.update_wait_lists(has_worker);
-        let mut firsts: BTreeMap<&ConcurrencyLimit, (u8, u64, u32)> = BTreeMap::new();
-        for (key, class) in self.classes.iter().filter(|(_, class)| class.in_wait_lists) {
-            let Some(turn) = class.head() else { continue };
-            // Use one rank for all of a class's limits: being first at one and behind at another would leave
-            // both idle.
-            let by_age = |(gate, _): &(ConcurrencyLimit, u32)| {
-                self.limits.get(gate).is_some_and(LimitState::oldest_first)
-            };
-            let by_age = key.demands.iter().any(by_age);
-            for (gate, amount) in &key.demands {
-                let place = (if by_age { 0 } else { key.level }, turn, *amount);
-                firsts.entry(gate).and_modify(|first| *first = place.min(*first)).or_insert(place);
-            }
-        }
+        let firsts = self.reservations(spares_runs);
         let blocked: Vec<Option<ConcurrencyLimit>> = self
             .classes
             .iter()
             .map(|(key, class)| {
                 let closed = |(gate, amount): &&(ConcurrencyLimit, u32)| {
-                    let first = firsts.get(gate).filter(|(_, turn, _)| Some(*turn) != class.head());
-                    let kept = first.map_or(0, |(_, _, amount)| u64::from(*amount));
+                    let first = firsts.get(gate).filter(|first| Some(first.turn) != class.head());
+                    let kept = first.map_or(0, |first| u64::from(first.amount));
                     !self
                         .limits
                         .get(gate)

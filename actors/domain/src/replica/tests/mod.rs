@@ -18,6 +18,7 @@ mod chains;
 mod changing;
 mod clock_corrections;
 mod deadlines;
+mod deadlocks;
 mod ending_pauses;
 mod events;
 mod exactly_once;

@@ -101,7 +101,7 @@ impl ApplyContext<'_> {
         let resumed = self.resumable_call(whole, position.into(), item).cloned();
         self.record_attempt(step.tenant, step.task, id, 1, Holder::Cluster { since: Since });
         let caller = Some(Box::new(Caller { run: whole.id, step: id }));
-        let started = match (self.callable(whole, id, &call), resumed) {
+        let started = match (self.callable(whole, &call), resumed) {
             (Err(error), _) => Err(error),
             (Ok(_), Some(mut reopening)) => {
                 let mut binding =
@@ -135,7 +135,7 @@ impl ApplyContext<'_> {
         self.record(whole.tenant, event);
     }
 
-    fn callable(&self, whole: &Execution, step: ExecutionId, call: &Call) -> Result<&Task, String> {
+    fn callable(&self, whole: &Execution, call: &Call) -> Result<&Task, String> {
         let task = self.replica.task(whole.tenant, call.task).ok_or("the called task was deleted")?;
         if self.replica.callers_from(whole.caller()).count() >= CALL_DEPTH_MAX {
             return Err(format!("more than {CALL_DEPTH_MAX} calls would be nested"));
@@ -146,11 +146,6 @@ impl ApplyContext<'_> {
         // A run at the quota still opens one step at a time, and its call is the work of that step.
         if self.replica.holds_too_many_values(whole.tenant) {
             return Err("the tenant's open executions have too many bytes of parameter values".into());
-        }
-        if let Some(pool) = self.deadlocked_pool(whole.tenant, &task.rules, &Caller { run: whole.id, step }) {
-            return Err(format!(
-                "deadlock: the call needs the pool `{pool}`, which is held by runs that wait for their own calls; let the caller claim all that its calls need"
-            ));
         }
         Ok(task)
     }

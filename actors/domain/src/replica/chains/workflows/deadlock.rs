@@ -1,79 +1,191 @@
-//! Finds a call that could never start, because runs that wait for calls hold the pools that those calls need.
+//! Finds runs that wait for each other, and fails the steps or calls that close the cycle.
 //!
-//! Invariant: a call is reported only if no order of ends frees its pools. Whatever does not wait for a call is assumed to end.
+//! A run holds its pools and its places under limits while its steps and calls wait for others. The leader checks for a
+//! cycle every second, so that no other command pays for the search.
+//!
+//! Invariant: an execution is failed only if no order of ends admits it. Whatever does not wait is assumed to end.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::execution::binding::Caller;
-use crate::execution::state::{Execution, Stage};
-use crate::identifier::TenantId;
+use super::ended_without_worker;
+use crate::codec::Since;
+use crate::event::{Event, GiveUpCause};
+use crate::execution::failure::FailureClass;
+use crate::execution::state::{Execution, Occurrence, Stage};
+use crate::identifier::{ExecutionId, TenantId};
+use crate::limits::STEPS_PER_COMMAND_MAX;
+use crate::planted::{self, Bug};
+use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
-use crate::replica::budget::VISIT_COST;
-use crate::replica::placement::ConcurrencyLimit;
-use crate::task::rules::Rules;
+use crate::replica::placement::{ConcurrencyLimit, Demand, Resource};
+use crate::workflow::NUMBERS_FORMAT;
 
-/// A call that has not started, and the runs that end only after it.
-struct WaitingCall<'a> {
-    rules: &'a Rules,
-    callers: Vec<&'a Execution>,
+/// Bounds the search. A longer chain of waits hides a cycle only until the chain has become shorter.
+const ROUNDS_MAX: usize = 64;
+
+/// An open execution that may be part of a cycle.
+struct Candidate<'a> {
+    open: &'a Execution,
+    /// The run that ends only after it.
+    parent: Option<ExecutionId>,
+    needs: Vec<Demand>,
+    holds: Vec<Demand>,
 }
 
-fn shares(rules: &Rules) -> impl Iterator<Item = (&Arc<str>, u32)> {
-    rules.claims.iter().flat_map(|claims| &claims.resources).map(|(pool, share)| (pool, *share))
+/// The execution that another waits for, and the resource unless it is a step or call of the other.
+type Blocker = (ExecutionId, Option<Resource>);
+
+/// The run whose waiting steps and calls must fail, and the resource that they wait for.
+struct Deadlock {
+    run: ExecutionId,
+    resource: Resource,
+}
+
+fn parent_of(open: &Execution) -> Option<ExecutionId> {
+    if open.id.is_step() { Some(open.run()) } else { open.caller().map(|caller| caller.run) }
+}
+
+/// The blocker of each candidate that cannot end unless one of the others does.
+fn blockers(candidates: &[Candidate<'_>]) -> BTreeMap<ExecutionId, Blocker> {
+    let mut blockers = BTreeMap::new();
+    let mut held: BTreeMap<&Resource, (u64, Vec<ExecutionId>)> = BTreeMap::new();
+    for candidate in candidates {
+        blockers.extend(candidate.parent.map(|run| (run, (candidate.open.id, None))));
+        for demand in &candidate.holds {
+            let (sum, holders) = held.entry(&demand.resource).or_default();
+            *sum += u64::from(demand.amount);
+            holders.push(candidate.open.id);
+        }
+    }
+    for candidate in candidates {
+        let blocker = candidate.needs.iter().find_map(|demand| {
+            let (sum, holders) = held.get(&demand.resource)?;
+            let is_reserved = candidate.holds.iter().any(|own| own.resource == demand.resource);
+            let needed = sum + if is_reserved { 0 } else { u64::from(demand.amount) };
+            let holder = holders.iter().find(|holder| **holder != candidate.open.id)?;
+            (needed > u64::from(demand.capacity)).then(|| (*holder, Some(demand.resource.clone())))
+        });
+        blockers.extend(blocker.map(|blocker| (candidate.open.id, blocker)));
+    }
+    blockers
+}
+
+impl Replica {
+    /// One run of each tenant that has a deadlock.
+    pub(super) fn deadlocked_runs(&self) -> impl Iterator<Item = ExecutionId> {
+        self.runs_by_tenant().into_iter().filter_map(|(tenant, runs)| Some(self.deadlock(tenant, &runs)?.run))
+    }
+
+    fn runs_by_tenant(&self) -> BTreeMap<TenantId, Vec<ExecutionId>> {
+        let mut runs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        if self.format >= NUMBERS_FORMAT && !planted::has(Bug::UndetectedDeadlock) {
+            self.workflows.runs.iter().for_each(|(id, run)| runs.entry(run.tenant).or_default().push(*id));
+        }
+        runs
+    }
+
+    /// The steps of a run that may wait for a resource, and its calls. The items of a step all have the same needs, so
+    /// `items_max` can be 1 for a search.
+    fn dependants(&self, run: ExecutionId, items_max: usize) -> Vec<&Execution> {
+        let (mut found, Some(run)) = (Vec::new(), self.workflow_run(run)) else { return Vec::new() };
+        for (state, planned) in run.steps.iter().zip(&run.plan.steps) {
+            let open = state.open.iter().filter_map(|id| self.execution(*id));
+            if planned.step.call().is_some() {
+                found.extend(open.filter_map(|step| self.execution(step.callee()?)).map(|it| &**it));
+            } else if planned.rules.claims.is_some() {
+                let count = if planned.each_host.is_some() { usize::MAX } else { items_max };
+                let waiting = open.filter(|step| matches!(step.stage, Stage::Queued | Stage::Held));
+                found.extend(waiting.take(count).map(|it| &**it));
+            }
+        }
+        found
+    }
+
+    /// What an execution needs to start, and what it keeps from others, including the shares that are reserved for it.
+    fn candidate<'a>(&self, open: &'a Execution, reserved: &[(ExecutionId, Demand)]) -> Candidate<'a> {
+        let has_turn = open.host().is_some() || !open.id.is_step();
+        let turn = (has_turn && !matches!(open.occurrence, Occurrence::Backfill { .. })).then(|| Demand {
+            resource: Resource::Turn(open.task, open.host().cloned()),
+            amount: 1,
+            capacity: 1,
+        });
+        let (needs, mut holds) = match open.stage {
+            Stage::Held => (Vec::from_iter(turn), Vec::new()),
+            Stage::Queued => (self.queue.demands_of(open), Vec::from_iter(turn)),
+            Stage::RunningSteps { .. } => {
+                (Vec::new(), self.queue.demands_of(open).into_iter().chain(turn).collect())
+            }
+            Stage::Running(_) | Stage::Retrying { .. } => Default::default(),
+        };
+        holds.extend(reserved.iter().filter(|(id, _)| *id == open.id).map(|(_, demand)| demand.clone()));
+        Candidate { open, parent: parent_of(open), needs, holds }
+    }
+
+    fn candidates(&self, tenant: TenantId, runs: &[ExecutionId]) -> Vec<Candidate<'_>> {
+        let dependants: Vec<_> = runs.iter().flat_map(|run| self.dependants(*run, 1)).collect();
+        if dependants.iter().all(|open| !matches!(open.stage, Stage::Queued | Stage::Held)) {
+            return Vec::new();
+        }
+        let reserved = self.queue.reserved_shares(tenant);
+        let held = dependants.iter().filter(|open| open.stage == Stage::Held && !open.id.is_step());
+        let tasks: BTreeSet<_> = held.map(|open| open.task).collect();
+        let earlier =
+            tasks.into_iter().filter_map(|id| self.task(tenant, id)).flat_map(|it| &it.activity.open);
+        let mut ids: BTreeSet<_> = runs.iter().chain(earlier).copied().collect();
+        ids.extend(dependants.iter().map(|open| open.id).chain(reserved.iter().map(|(id, _)| *id)));
+        ids.into_iter().filter_map(|id| Some(self.candidate(self.execution(id)?, &reserved))).collect()
+    }
+
+    fn deadlock(&self, tenant: TenantId, runs: &[ExecutionId]) -> Option<Deadlock> {
+        let mut candidates = self.candidates(tenant, runs);
+        let blockers = (0..ROUNDS_MAX).find_map(|_| {
+            let (blockers, count) = (blockers(&candidates), candidates.len());
+            candidates.retain(|candidate| blockers.contains_key(&candidate.open.id));
+            (candidates.len() == count).then_some(blockers)
+        })?;
+        // Each that remains has a blocker among the others, so a walk of this length ends within a cycle.
+        let walk = |from| std::iter::successors(Some(from), |id| Some(blockers.get(id)?.0));
+        let cycle = walk(walk(candidates.first()?.open.id).nth(candidates.len())?).take(candidates.len());
+        let waiting = cycle.filter_map(|id| {
+            let open = self.execution(id)?;
+            Some((open.turn, Deadlock { run: parent_of(open)?, resource: blockers.get(&id)?.1.clone()? }))
+        });
+        waiting.max_by_key(|(turn, _)| *turn).map(|(_, deadlock)| deadlock)
+    }
+}
+
+/// The text is stored in events.
+fn error_of(resource: &Resource) -> String {
+    let (needed, advice) = match resource {
+        Resource::Limit(ConcurrencyLimit::Pool(name)) => {
+            (format!("the pool `{name}`"), "let the outermost run claim all that its steps and calls need")
+        }
+        Resource::Limit(ConcurrencyLimit::Label(name) | ConcurrencyLimit::Queue(name)) => {
+            (format!("the limit on `{name}`"), "raise it, or give the outermost run the same label")
+        }
+        _ => ("other runs of its task".to_owned(), "let the called task claim the pools that its steps need"),
+    };
+    format!("deadlock: it waited for {needed}, and thereby for its own run to end; {advice}")
 }
 
 impl ApplyContext<'_> {
-    /// A pool for which a new call of a task with these rules would wait for ever.
-    pub(super) fn deadlocked_pool(
-        &self,
-        tenant: TenantId,
-        rules: &Arc<Rules>,
-        caller: &Caller,
-    ) -> Option<Arc<str>> {
-        let rules = self.replica.without_shared_claims(rules.clone(), caller, None);
-        let new = WaitingCall { rules: &rules, callers: self.replica.callers_from(Some(caller)).collect() };
-        // Only a call that holds something while it waits can close a cycle.
-        shares(&rules).next().and(new.callers.iter().find(|run| shares(&run.rules).next().is_some()))?;
-        let mut others = self.waiting_calls(tenant);
-        loop {
-            let mut holders = BTreeMap::new();
-            holders
-                .extend(others.iter().chain([&new]).flat_map(|call| &call.callers).map(|run| (run.id, *run)));
-            self.charge(VISIT_COST * (holders.len() + others.len()));
-            let mut held: BTreeMap<&Arc<str>, u32> = BTreeMap::new();
-            for (pool, share) in holders.values().flat_map(|run| shares(&run.rules)) {
-                *held.entry(pool).or_default() += share;
-            }
-            let is_exhausted = |(pool, share): &(&Arc<str>, u32)| {
-                let limit = self.replica.queue.limit(tenant, &ConcurrencyLimit::Pool((*pool).clone()));
-                limit.zip(held.get(pool)).is_some_and(|(limit, held)| held + share > limit.capacity)
-            };
-            let (pool, _) = shares(&rules).find(is_exhausted)?;
-            let count = others.len();
-            others.retain(|call| shares(call.rules).any(|share| is_exhausted(&share)));
-            if others.len() == count {
-                return Some(pool.clone());
-            }
+    /// Fails the steps and calls of a run that wait in a cycle, if it still is the one that must give way.
+    pub(super) fn break_deadlock(&mut self, run: ExecutionId) {
+        let replica = &*self.replica;
+        let Some(tenant) = replica.workflow_run(run).map(|run| run.tenant) else { return };
+        let deadlock = replica.runs_by_tenant().get(&tenant).and_then(|runs| replica.deadlock(tenant, runs));
+        let Some(Deadlock { resource, .. }) = deadlock.filter(|deadlock| deadlock.run == run) else { return };
+        let waits =
+            |open: &&Execution| replica.candidate(open, &[]).needs.iter().any(|it| it.resource == resource);
+        let victims =
+            replica.dependants(run, usize::MAX).into_iter().filter(waits).take(STEPS_PER_COMMAND_MAX);
+        let victims: Vec<_> = victims.cloned().collect();
+        for open in &victims {
+            let ended =
+                ended_without_worker(self.at, self.at, Some((FailureClass::Other, error_of(&resource))));
+            let (task, execution, cause) = (open.task, open.id, GiveUpCause::Deadlock { since: Since });
+            self.record(tenant, Event::TaskFailed { task, execution, ended, result: None, cause });
         }
-    }
-
-    fn waiting_calls(&self, tenant: TenantId) -> Vec<WaitingCall<'_>> {
-        let executions = &self.replica.executions;
-        let runs = self.replica.workflows.runs.values().inspect(|_| self.charge(VISIT_COST));
-        let steps =
-            runs.filter(|run| run.tenant == tenant).flat_map(|run| run.steps.iter().zip(&run.plan.steps));
-        let open =
-            steps.filter(|(_, planned)| planned.step.call().is_some()).flat_map(|(state, _)| &state.open);
-        let callees = open
-            .inspect(|_| self.charge(VISIT_COST))
-            .filter_map(|step| executions.get(&executions.get(step)?.callee()?));
-        let waiting = callees.filter(|callee| matches!(callee.stage, Stage::Queued | Stage::Held));
-        waiting
-            .map(|it| WaitingCall {
-                rules: &it.rules,
-                callers: self.replica.callers_from(it.caller()).collect(),
-            })
-            .collect()
+        victims.iter().for_each(|open| self.continue_after(open));
     }
 }

@@ -20,11 +20,14 @@ use crate::task::definition::Overlap;
 use crate::timestamp::Timestamp;
 
 impl Replica {
-    /// The stalled runs that hold up another one.
+    /// The stalled runs that hold up another one, and runs that must give way in a deadlock.
     pub fn stalled_runs(&self, now: Timestamp) -> impl Iterator<Item = ExecutionId> {
         let runs = self.workflows.runs.iter();
         let on_hosts = runs.filter(|(_, run)| run.plan.steps.iter().any(|step| step.each_host.is_some()));
-        on_hosts.map(|(id, _)| *id).filter(move |id| self.holds_up_another(*id, now))
+        on_hosts
+            .map(|(id, _)| *id)
+            .filter(move |id| self.holds_up_another(*id, now))
+            .chain(self.deadlocked_runs())
     }
 
     fn holds_up_another(&self, run: ExecutionId, now: Timestamp) -> bool {
@@ -69,7 +72,7 @@ impl ApplyContext<'_> {
     pub(in crate::replica) fn end_stall(&mut self, run: ExecutionId) {
         self.charge(VISIT_COST * self.replica.open_steps_of(run).count());
         if !self.replica.holds_up_another(run, self.at) {
-            return;
+            return self.break_deadlock(run);
         }
         let steps = self.replica.open_steps_of(run).take(AGENT_CHANGES_PER_COMMAND_MAX);
         for open in steps.cloned().collect::<Vec<_>>() {
