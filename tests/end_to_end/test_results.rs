@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
-use crate::harness::cluster::Cluster;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{await_status, call, event_log, manual, run, with};
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued};
@@ -235,7 +235,7 @@ fn groups(api: &Api, task: &str) -> Vec<String> {
 fn a_worker_delivers_files_to_any_node_and_its_retry_gets_the_failed_cases() {
     let cluster = Cluster::start(3);
     let (first, second) = (cluster.api(1), cluster.api(2));
-    let id = run(&first, &first.create_id(&task("suite", 2, queued("suite", "suites"))));
+    let id = run(&first, &first.create_id(&task("suite", 3, queued("suite", "suites"))));
     let job = leased(&first);
     let line = json!({ "lease_token": job["lease_token"], "from": 0, "lines": [{ "stream": "stdout", "text": "on 1" }] });
     first.post(&path(&job, "output"), &line).expect(200);
@@ -251,6 +251,10 @@ fn a_worker_delivers_files_to_any_node_and_its_retry_gets_the_failed_cases() {
         deliver(&second, &job, &[("artifact", "shots/b.png", "pixels"), ("junit", "r.xml", &report("b"))]);
     assert_eq!(ended.expect(200)["error"], "reported as succeeded, but 1 of 3 test cases failed: shop::b");
     deliver(&second, &job, &[("artifact", "shots/b.png", "late")]).expect(409);
+    let job = leased(&first);
+    let success = json!({ "lease_token": job["lease_token"], "outcome": "succeeded" });
+    let ended = first.post(&path(&job, "complete"), &success).expect(200);
+    assert!(text(&ended, "error").contains("had no test report"), "{ended}");
     let job = leased(&first);
     assert_eq!(job["retry_items"], json!(["shop::b"]));
     deliver(&first, &job, &[("junit", "r.xml", &report(""))]).expect(200);
@@ -342,6 +346,27 @@ fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
         (&found["counts"]["passed"], &found["counts"]["flaky"], &found["problems"]),
         (&json!(3), &json!(0), &json!([]))
     );
+}
+
+#[test]
+fn the_results_of_an_open_run_outlast_the_node_with_the_files() {
+    let variables = vec![("ESCAPEMENT_LOG", "info,escapement_service::test_results=debug")];
+    let mut cluster = Cluster::start_with(3, Settings { variables, ..Settings::default() });
+    let (lost, api) = (cluster.leader(), cluster.api(cluster.leader()));
+    let task = api.create_id(&task("nightly", 2, queued("nightly", "suites")));
+    run(&api, &task);
+    deliver(&api, &leased(&api), &[("junit", "r.xml", &report("b"))]).expect(200);
+    for node in cluster.running().into_iter().filter(|node| *node != lost) {
+        until("the results are copied", || cluster.node(node).printed().contains("copied test results"));
+    }
+    cluster.kill(lost);
+    let api = cluster.api(cluster.leader());
+    let report = "<testsuite><testcase classname='shop' name='b'/></testsuite>";
+    deliver(&api, &leased(&api), &[("junit", "r.xml", report)]).expect(200);
+    until("the run is recorded", || event_log(&api).iter().any(|it| it["type"] == "TestResultsRecorded"));
+    assert_eq!(groups(&api, &task), ["flaky shop::b"]);
+    let out = run_cli(&api, &["tests", "list", "nightly"], None).expect(0).out;
+    assert!(out.contains("3 passed (1 flaky)"), "{out}");
 }
 
 #[test]

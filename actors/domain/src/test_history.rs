@@ -16,6 +16,9 @@ use crate::task::sealed::Sealed;
 pub const FORMAT: u8 = 23;
 /// The path of the artifact that holds the parsed results of an attempt.
 pub const RESULTS_PATH: &str = ".escapement/test-results.json";
+/// The error of a worker's or target's success that does not show that the failed cases have passed.
+pub const UNREPORTED_RETRY: &str =
+    "reported as succeeded, but the retry of failed test cases had no test report";
 /// Bytes of one part of a record.
 pub const PART_BYTES_MAX: usize = 192 * 1024;
 /// Runs of a task that wait to be recorded. Beyond that, the oldest is left out of the history.
@@ -25,6 +28,19 @@ pub const UNRECORDED_RUNS_MAX: usize = 1_000;
 #[must_use]
 pub fn has_results(artifacts: &[Artifact]) -> bool {
     artifacts.last().is_some_and(|last| last.junit && &*last.path == RESULTS_PATH)
+}
+
+/// Marks a JSON list of retry items as the names of failed cases, which the retry must report again. The items of an engine
+/// mean nothing to the cluster, and never end with white space.
+#[must_use]
+pub fn mark_as_cases(list: &str) -> String {
+    format!("{list}\n")
+}
+
+/// Whether a list of retry items was [marked](mark_as_cases).
+#[must_use]
+pub fn names_cases(list: &str) -> bool {
+    list.ends_with('\n')
 }
 
 /// The state of a task's history.

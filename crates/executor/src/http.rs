@@ -29,7 +29,7 @@ use escapement_actors::projection::OUTPUT_BYTES;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::RETRY_AFTER_MAX;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::test_history::has_results;
+use escapement_domain::test_history::{has_results, names_cases};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::reloadable::Reloadable;
 use futures::future::{BoxFuture, Either};
@@ -311,7 +311,7 @@ impl MaskingExecutor for HttpExecutor {
                     }).into()
                 }
             };
-            if action.junit
+            if (action.junit || order.retry_items.as_deref().is_some_and(names_cases))
                 && !has_results(&finished.artifacts)
                 && let AttemptEnd::Succeeded { result } = &mut finished.end
             {

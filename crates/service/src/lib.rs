@@ -178,6 +178,7 @@ pub struct Service {
     alert_memory: Arc<alerts::current::AlertMemory>,
     gateway: Arc<agents::gateway::Gateway>,
     shards: Arc<shards::ShardState>,
+    result_copies: Arc<test_results::ResultCopies>,
     /// Whether validation may use other threads.
     has_threads: Arc<std::sync::atomic::AtomicBool>,
 }
@@ -204,6 +205,7 @@ impl Service {
             alert_memory: Arc::default(),
             gateway: Arc::default(),
             shards: Arc::default(),
+            result_copies: Arc::default(),
             has_threads: Arc::default(),
         }
     }

@@ -16,6 +16,7 @@ use crate::command::{AttemptOutcome, AttemptResult, ExecutionClaim, LeaseEnd};
 use crate::event::{Event, PlacementEvent, RequeueCause};
 use crate::execution::artifact::Artifact;
 use crate::execution::decide as execution_rules;
+use crate::execution::failure::Failure;
 use crate::execution::state::{Execution, Grant, Holder, Stage};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{
@@ -24,6 +25,8 @@ use crate::limits::{
 };
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Requirement;
+use crate::task::sealed::Sealed;
+use crate::test_history;
 use crate::timestamp::{Span, Timestamp};
 
 /// How long an execution waits that a worker has returned without starting it. It doubles with each attempt.
@@ -241,6 +244,14 @@ impl ApplyContext<'_> {
         outcome: AttemptOutcome,
         artifacts: &[Artifact],
     ) {
+        let owes_report = self.replica.format >= test_history::FORMAT
+            && open.retry_items.as_ref().and_then(Sealed::text).is_some_and(test_history::names_cases);
+        let outcome = match outcome {
+            AttemptOutcome::Succeeded(result) if owes_report && !test_history::has_results(artifacts) => {
+                AttemptOutcome::Failed(Failure { result, ..Failure::new(test_history::UNREPORTED_RETRY) })
+            }
+            outcome => outcome,
+        };
         let result = AttemptResult {
             execution: open.id,
             tenant: open.tenant,

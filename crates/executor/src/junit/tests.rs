@@ -2,6 +2,7 @@
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::test_history::mark_as_cases;
 
 use super::CaseStatus::{Failed, Flaky, Passed, Skipped};
 use super::collector::Collector;
@@ -41,7 +42,10 @@ fn exited(code: i32) -> AttemptEnd {
 fn judge(report: &str, end: AttemptEnd, items: RetryItems<'_>) -> (AttemptFailure, Vec<String>) {
     let mut notes = Vec::new();
     match verdict::apply(&read(report), end, items, &mut |note| notes.push(note)) {
-        AttemptEnd::Failed(failure) => (failure, notes),
+        AttemptEnd::Failed(failure) => {
+            let failed_items = failure.failed_items.map(|list| list.trim_end().into());
+            (AttemptFailure { failed_items, ..failure }, notes)
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -292,6 +296,27 @@ fn a_retry_that_runs_no_case_fails_and_keeps_its_items() {
     for (cases, given) in [("", None), ("", Some("[]")), ("<testcase name='a'/>", Some(r#"["module"]"#))] {
         assert_eq!(verdict::apply(&read(suite(cases)), SUCCEEDED, retry(given), &mut |_| {}), SUCCEEDED);
     }
+}
+
+#[test]
+fn a_retry_must_report_the_failed_cases_but_not_the_items_of_an_engine() {
+    let (first, second) =
+        (suite("<testcase name='b'><failure/></testcase>"), suite("<testcase name='m.a'/>"));
+    let retry = |given| {
+        let items = RetryItems { given: Some(given), ..RetryItems::default() };
+        verdict::apply(&read(&second), SUCCEEDED, items, &mut |_| {})
+    };
+    let AttemptEnd::Failed(failed) =
+        verdict::apply(&read(first), exited(1), RetryItems::default(), &mut |_| {})
+    else {
+        panic!("it succeeded");
+    };
+    let cases = failed.failed_items.expect("items");
+    assert!(
+        matches!(retry(&cases), AttemptEnd::Failed(ended) if ended.error.ends_with("did not run again: b"))
+    );
+    let placeholders = mark_as_cases(r#"["m", "test::/srv/a.test.js", "Db::initializationError"]"#);
+    assert_eq!([retry(r#"["b"]"#), retry(&placeholders)], [SUCCEEDED; 2]);
 }
 
 #[test]

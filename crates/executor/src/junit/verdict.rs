@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::limits::FAILED_ITEMS_BYTES_MAX;
+use escapement_domain::test_history::{mark_as_cases, names_cases};
 
 use super::results::{AttemptResults, CaseCounts, CaseStatus};
 use super::xml::SUITE_CASE;
@@ -12,6 +13,20 @@ use crate::failure;
 
 /// Cases that an error names.
 const NAMED_MAX: usize = 3;
+/// The ends of such names in Surefire, Gradle, Go, Jest and Node.js. See [`is_placeholder`].
+const PLACEHOLDER_ENDINGS: [&str; 11] = [
+    "(unnamed)",
+    "::initializationError",
+    "::executionError",
+    "::classMethod",
+    "TestMain",
+    "Test suite failed to run",
+    ".js",
+    ".mjs",
+    ".cjs",
+    ".ts",
+    ".tsx",
+];
 
 /// What ran the tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,7 +113,7 @@ pub(super) fn apply(
     if !items.are_named_by_engine && results.problems.is_empty() && are_failures_named {
         failed.sort_unstable();
         failed.dedup();
-        let list = serde_json::Value::from([failed, unrepeated].concat()).to_string();
+        let list = mark_as_cases(&serde_json::Value::from([failed, unrepeated].concat()).to_string());
         if list.len() <= FAILED_ITEMS_BYTES_MAX {
             ended.failed_items = Some(list);
         } else {
@@ -120,9 +135,9 @@ fn is_empty_retry(results: &AttemptResults, given: Option<&str>) -> bool {
 
 /// The cases that the attempt should have repeated but did not run.
 fn unrepeated(results: &AttemptResults, given: Option<&str>) -> Vec<String> {
-    let mut given = names_in(given);
-    // If none is in the report, the items are in the engine's own notation.
-    if !results.cases.iter().any(|case| given.contains(&case.name)) {
+    let (are_cases, mut given) = (given.is_some_and(names_cases), names_in(given));
+    // An engine may name its items in a notation of its own.
+    if !are_cases && !results.cases.iter().any(|case| given.contains(&case.name)) {
         return Vec::new();
     }
     for case in results.cases.iter().filter(|case| case.status != CaseStatus::Skipped) {
@@ -130,7 +145,12 @@ fn unrepeated(results: &AttemptResults, given: Option<&str>) -> Vec<String> {
         // pytest names an error in collecting a module after that module.
         case.name.match_indices(['.', ':']).for_each(|(end, _)| _ = given.remove(&case.name[..end]));
     }
-    given.into_iter().collect()
+    given.into_iter().filter(|name| !is_placeholder(name)).collect()
+}
+
+/// Whether a runner gives this name to a class, package or file that could not run. No later report has it.
+fn is_placeholder(name: &str) -> bool {
+    PLACEHOLDER_ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
 
 /// Whether the attempt had items to repeat, and ran no more cases than that.

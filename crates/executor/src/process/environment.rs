@@ -73,7 +73,7 @@ pub(super) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
         environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));
     }
     if let Some(items) = &order.retry_items {
-        environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.clone());
+        environment.insert("ESCAPEMENT_RETRY_ITEMS".into(), items.trim_end().into());
     }
     environment
 }

@@ -7,11 +7,13 @@ use std::time::Duration;
 use escapement_actors::ports::ArtifactReadError;
 use escapement_boxed::boxed;
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::ExecutionId;
 use escapement_domain::test_history::has_results;
 use escapement_executor::junit::AttemptResults;
 use futures::future::join_all;
 
 use super::TestResultService;
+use super::copies::RunKey;
 use super::history::RunSummary;
 use super::merging::{CaseSource, ExecutionTests, MergedCase, Merger};
 use super::recording::Extent;
@@ -79,7 +81,8 @@ impl Budget {
 }
 
 /// The stored results of one attempt.
-struct ResultFile {
+pub(super) struct ResultFile {
+    pub(super) run: RunKey,
     /// The position of the step or matrix item whose attempts are merged.
     group: usize,
     /// The number of manual retries before it.
@@ -87,10 +90,14 @@ struct ResultFile {
     /// The number of its attempt, or for a step that of its run's round.
     attempt_of_run: u32,
     source: Arc<CaseSource>,
-    view: ArtifactView,
+    pub(super) view: ArtifactView,
 }
 
 impl ResultFile {
+    pub(super) fn attempt(&self) -> (ExecutionId, u32) {
+        (self.source.execution, self.view.attempt)
+    }
+
     fn problem(&self, problem: &str) -> String {
         let label = self.source.label();
         let separator = if label.is_empty() { "" } else { ", " };
@@ -141,7 +148,7 @@ impl<'a> TestResultService<'a> {
     }
 
     fn recorded(self, row: &ExecutionRow) -> Result<Option<Recorded>, ServiceError> {
-        let run = if let Occurrence::Step { run, .. } = row.occurrence { run } else { row.id };
+        let run = run_of(row);
         let extent = Extent { runs: usize::MAX, since: row.fired_at.unwrap_or(row.scheduled_at) };
         let (history, _) = self.read_history(row.tenant, self.head(row.tenant, row.task).last, extent)?;
         Ok(history.runs.iter().rposition(|it| it.id == run).map(|record| Recorded {
@@ -159,16 +166,7 @@ impl<'a> TestResultService<'a> {
         recorded: Option<Recorded>,
         budget: &mut Budget,
     ) -> Result<Option<ExecutionTests>, ServiceError> {
-        let groups = if row.workflow.is_some() {
-            let (run, steps) = (row.clone(), budget.steps);
-            let rows =
-                self.offload(tenant, move |it| it.test_result_service().rows_of_steps(&run, steps)).await?;
-            budget.is_exhausted |= rows.len() > steps;
-            budget.steps = steps.saturating_sub(rows.len());
-            grouped(row, rows)
-        } else {
-            vec![vec![Arc::clone(row)]]
-        };
+        let groups = self.groups_of(tenant, row, budget).await?;
         let mut files = files_of(row, &groups);
         if files.is_empty() {
             return Ok(None);
@@ -180,7 +178,7 @@ impl<'a> TestResultService<'a> {
             let mut reads = Vec::new();
             for file in batch {
                 if budget.spend(file.view.artifact.bytes, self.clock().monotonic()) {
-                    reads.push(self.read(file));
+                    reads.push(self.read(tenant, file));
                 }
             }
             contents.extend(join_all(reads).await);
@@ -191,7 +189,28 @@ impl<'a> TestResultService<'a> {
         Ok(Some(self.offload(tenant, move |_| merged(&groups, recorded, &files, contents, unreported)).await))
     }
 
-    async fn read(self, file: &ResultFile) -> Result<Vec<u8>, ArtifactReadError> {
+    /// The executions of each step and matrix item of a run, or else the execution itself.
+    pub(super) async fn groups_of(
+        self,
+        tenant: &str,
+        row: &Arc<ExecutionRow>,
+        budget: &mut Budget,
+    ) -> Result<Vec<Vec<Arc<ExecutionRow>>>, ServiceError> {
+        if row.workflow.is_none() {
+            return Ok(vec![vec![Arc::clone(row)]]);
+        }
+        let (run, steps) = (row.clone(), budget.steps);
+        let rows =
+            self.offload(tenant, move |it| it.test_result_service().rows_of_steps(&run, steps)).await?;
+        budget.is_exhausted |= rows.len() > steps;
+        budget.steps = steps.saturating_sub(rows.len());
+        Ok(grouped(row, rows))
+    }
+
+    pub(super) async fn read(self, tenant: &str, file: &ResultFile) -> Result<Vec<u8>, ArtifactReadError> {
+        if let Some(content) = self.copy_of(tenant, file).await {
+            return Ok(content);
+        }
         let reading = tokio::time::timeout(READ_TIMEOUT, self.execution_service().artifact_bytes(&file.view));
         reading.await.unwrap_or(Err(ArtifactReadError::Unreachable(file.view.node)))
     }
@@ -209,6 +228,10 @@ impl<'a> TestResultService<'a> {
             }
         }
     }
+}
+
+fn run_of(row: &ExecutionRow) -> ExecutionId {
+    if let Occurrence::Step { run, .. } = row.occurrence { run } else { row.id }
 }
 
 fn source_of(row: &ExecutionRow) -> CaseSource {
@@ -310,7 +333,7 @@ fn grouped(run: &ExecutionRow, rows: Vec<Arc<ExecutionRow>>) -> Vec<Vec<Arc<Exec
     groups.into_values().filter_map(same_item).collect()
 }
 
-fn files_of(root: &ExecutionRow, groups: &[Vec<Arc<ExecutionRow>>]) -> Vec<ResultFile> {
+pub(super) fn files_of(root: &ExecutionRow, groups: &[Vec<Arc<ExecutionRow>>]) -> Vec<ResultFile> {
     let mut files = Vec::new();
     for (group, rows) in groups.iter().enumerate() {
         // Round 0 is that of the history.
@@ -328,6 +351,7 @@ fn files_of(root: &ExecutionRow, groups: &[Vec<Arc<ExecutionRow>>]) -> Vec<Resul
                         attempt.number
                     };
                     files.push(ResultFile {
+                        run: (row.tenant, row.task, run_of(row)),
                         group,
                         round,
                         attempt_of_run,

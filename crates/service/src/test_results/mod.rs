@@ -5,6 +5,7 @@
 //! reads a bounded amount, and its `problems` name the results that it could not include. Does not contain: the
 //! parsing of reports, which the node that received them has done.
 
+mod copies;
 mod export;
 mod flakiness;
 mod history;
@@ -20,6 +21,7 @@ mod trend;
 
 pub use escapement_executor::junit::{CaseCounts, CaseStatus};
 
+pub(crate) use self::copies::ResultCopies;
 pub use self::flakiness::{FlakyCase, FlakyCases};
 pub use self::merging::{CaseSource, ExecutionTests, MergedCase};
 pub use self::service::{CaseHistory, EXECUTIONS_DEFAULT, EXECUTIONS_MAX, has_junit};

@@ -45,11 +45,13 @@ pub(super) struct Extent {
 }
 
 impl<'a> TestResultService<'a> {
-    /// Records the results of each run that ends, whenever this node is the leader. Returns when the node stops.
+    /// Records the results of each run that ends, whenever this node is the leader, and copies them until then. Returns when the node stops.
     #[boxed(?Send)]
     pub async fn record_history(service: crate::Service) {
         // The tasks with runs that wait, each with the time of the next try on the monotonic clock.
         let waiting = RefCell::new(BTreeMap::<(TenantId, TaskId), Duration>::new());
+        // The same for the executions whose results this node has to copy.
+        let uncopied = RefCell::new(BTreeMap::<(TenantId, ExecutionId), Duration>::new());
         let (needs_scan, news) = (Cell::new(true), Notify::new());
         let ((), mut entries) = service.deps.machine.subscribe(|_, _| ());
         let listening = async {
@@ -58,11 +60,13 @@ impl<'a> TestResultService<'a> {
                 let has_arrived =
                     applied.restored || records().any(|it| matches!(it.event, Event::Shard(..)));
                 needs_scan.set(needs_scan.get() || has_arrived);
-                let kept = records().filter(|record| record.event.has_test_results());
-                let tasks = kept.filter_map(|record| {
-                    Some(((record.header.tenant, record.event.task()?), Duration::ZERO))
-                });
-                waiting.borrow_mut().extend(tasks);
+                for Record { header, event, .. } in records().filter(|record| record.event.has_test_results())
+                {
+                    waiting.borrow_mut().extend(event.task().map(|id| ((header.tenant, id), Duration::ZERO)));
+                    uncopied
+                        .borrow_mut()
+                        .extend(event.execution().map(|id| ((header.tenant, id), Duration::ZERO)));
+                }
                 if has_arrived || !waiting.borrow().is_empty() {
                     news.notify_one();
                 }
@@ -72,10 +76,14 @@ impl<'a> TestResultService<'a> {
         let recording = async {
             loop {
                 if needs_scan.take() {
-                    waiting
-                        .borrow_mut()
-                        .extend(tests.tasks_that_wait().into_iter().map(|it| (it, Duration::ZERO)));
+                    for (tenant, task) in tests.tasks_that_wait() {
+                        waiting.borrow_mut().insert((tenant, task), Duration::ZERO);
+                        let runs = tests.head(tenant, task).unrecorded.into_keys();
+                        uncopied.borrow_mut().extend(runs.map(|run| ((tenant, run), Duration::ZERO)));
+                    }
                 }
+                tests.copy_due_results(&uncopied).await;
+                tests.drop_copies_of_recorded_runs();
                 waiting
                     .borrow_mut()
                     .retain(|(tenant, task), _| !tests.head(*tenant, *task).unrecorded.is_empty());
@@ -95,6 +103,20 @@ impl<'a> TestResultService<'a> {
             }
         };
         tokio::select! { biased; () = listening => {}, () = recording => {} }
+    }
+
+    async fn copy_due_results(self, uncopied: &RefCell<BTreeMap<(TenantId, ExecutionId), Duration>>) {
+        let now = self.clock().monotonic();
+        let due: Vec<_> =
+            uncopied.borrow_mut().extract_if(.., |_, at| *at <= now).map(|(key, _)| key).collect();
+        let mut has_failed = false;
+        for (tenant, execution) in due {
+            // Each request to an unreachable node takes seconds, so the rest waits too.
+            has_failed = has_failed || !self.copy_results(tenant, execution).await.unwrap_or(false);
+            if has_failed {
+                uncopied.borrow_mut().insert((tenant, execution), self.clock().monotonic() + RETRY_DELAY);
+            }
+        }
     }
 
     fn tasks_that_wait(self) -> Vec<(TenantId, TaskId)> {
