@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::protocol::AttemptId;
 use escapement_domain::agent::{AgentId, AgentRequest};
+use escapement_domain::change::Lineage;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request, WorkerCapabilities};
 use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
@@ -162,6 +163,8 @@ pub enum TaskChangeRequest {
         /// The expected version.
         version: u32,
     },
+    /// Creates a deleted task again.
+    Restore(Box<Draft>, Box<Lineage>, Since<23>),
 }
 
 impl TaskChangeRequest {
@@ -169,7 +172,7 @@ impl TaskChangeRequest {
     #[must_use]
     pub fn task(&self) -> TaskId {
         match self {
-            Self::Create(draft) => draft.task,
+            Self::Create(draft) | Self::Restore(draft, ..) => draft.task,
             Self::Update { task, .. } | Self::Delete { task, .. } => *task,
         }
     }
@@ -178,7 +181,7 @@ impl TaskChangeRequest {
     #[must_use]
     pub fn definition(&self) -> Option<&Definition> {
         match self {
-            Self::Create(draft) => Some(&draft.definition),
+            Self::Create(draft) | Self::Restore(draft, ..) => Some(&draft.definition),
             Self::Update { definition, .. } => Some(definition),
             Self::Delete { .. } => None,
         }

@@ -124,6 +124,7 @@ mod traces;
 mod triggers;
 mod upgrades;
 mod user_text;
+mod using_the_log;
 mod worker_output;
 mod workflow_guide;
 mod workflow_rights;

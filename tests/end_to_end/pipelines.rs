@@ -16,26 +16,26 @@ use crate::harness::wait::{eventually, instant_in, until};
 
 /// Returns both output streams of a command.
 #[track_caller]
-fn cli(api: &Api, arguments: &[&str], status: i32) -> String {
+pub(crate) fn cli(api: &Api, arguments: &[&str], status: i32) -> String {
     let output = run_cli(api, arguments, None).expect(status);
     output.out + &output.err
 }
 
 #[track_caller]
-fn apply(api: &Api, yaml: &str, options: &[&str], status: i32) -> String {
+pub(crate) fn apply(api: &Api, yaml: &str, options: &[&str], status: i32) -> String {
     let output = run_cli(api, &[&["apply", "-f", "-"], options].concat(), Some(yaml)).expect(status);
     output.out + &output.err
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+pub(crate) fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part} in {text}");
     }
 }
 
 #[track_caller]
-fn shown(api: &Api, reference: &str) -> Value {
+pub(crate) fn shown(api: &Api, reference: &str) -> Value {
     run_cli(api, &["execution", "show", reference, "--output", "json"], None).expect(0).json()
 }
 

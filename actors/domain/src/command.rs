@@ -456,6 +456,8 @@ pub enum Request {
     CompleteWithArtifacts(Box<(ExecutionId, u64, AttemptOutcome, Vec<Artifact>)>, Since<23>),
     /// Appends to the history of a task's test results.
     RecordTests(Box<crate::test_history::TestRecordPart>, Since<23>),
+    /// Records why these executions, and the others in their lines, are queued.
+    NoteWaits(Vec<ExecutionId>, Since<23>),
 }
 
 /// An override of one future occurrence.

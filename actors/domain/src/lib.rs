@@ -31,6 +31,7 @@ pub mod activity;
 pub mod agent;
 pub mod alert;
 pub mod approval;
+pub mod change;
 mod chunked_list;
 pub mod codec;
 #[doc(hidden)]

@@ -165,6 +165,18 @@ impl fmt::Debug for Timestamp {
 pub struct Span(pub u64);
 
 impl Span {
+    /// Rounded to the precision that a reader needs: tenths of seconds, whole seconds from 10 s, and minutes from 10 min.
+    #[must_use]
+    pub fn rough(self) -> Self {
+        let unit = match self.0 {
+            ..1_000 => 1,
+            1_000..10_000 => 100,
+            10_000..600_000 => 1_000,
+            _ => 60_000,
+        };
+        Self(self.0.saturating_add(unit / 2) / unit * unit)
+    }
+
     /// No time at all.
     pub const ZERO: Self = Self(0);
 

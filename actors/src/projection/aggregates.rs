@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
-use escapement_domain::codec::{self, CodecError};
+use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::execution::state::Status;
 use escapement_domain::execution::usage::Usage;
 use serde::{Deserialize, Serialize};
@@ -16,8 +16,8 @@ use super::execution_summary::{ExecutionMetrics, combine_usage};
 
 /// Base-2 logarithm of the number of buckets per power of two.
 const BITS: u32 = 5;
-/// Maximum encoded size for one interval: every bucket of both histograms, and every status.
-const BYTES_MAX: usize = 128 * 1024;
+/// Maximum encoded size for one interval: every bucket of all histograms, and every status.
+const BYTES_MAX: usize = 192 * 1024;
 
 /// Aggregated metrics of a set of executions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,8 @@ pub struct ExecutionAggregates {
     pub usage: Option<Usage>,
     durations: MillisHistogram,
     lateness: MillisHistogram,
+    #[serde(with = "Since::<23>")]
+    start_delays: MillisHistogram,
 }
 
 /// Percentiles in milliseconds.
@@ -121,6 +123,7 @@ impl ExecutionAggregates {
         self.add_usage(other.usage);
         self.durations.join(&other.durations);
         self.lateness.join(&other.lateness);
+        self.start_delays.join(&other.start_delays);
     }
 
     /// Records a new or changed execution.
@@ -139,6 +142,7 @@ impl ExecutionAggregates {
         self.saved += is_saved(after);
         self.durations.replace(before.and_then(|before| before.took), after.took);
         self.lateness.replace(before.and_then(|before| before.late), after.late);
+        self.start_delays.replace(before.and_then(|before| before.delay), after.delay);
         if before.is_none_or(|before| before.usage.is_none()) {
             self.add_usage(after.usage);
         }
@@ -198,6 +202,18 @@ impl ExecutionAggregates {
         self.lateness.spread()
     }
 
+    /// Returns the time from being due to the first attempt, of executions since format 23.
+    #[must_use]
+    pub fn start_delay(&self) -> Option<Percentiles> {
+        self.start_delays.spread()
+    }
+
+    /// The histogram behind [`start_delay`](Self::start_delay).
+    #[must_use]
+    pub fn start_delays(&self) -> &MillisHistogram {
+        &self.start_delays
+    }
+
     /// The histogram behind [`duration`](Self::duration).
     #[must_use]
     pub fn durations(&self) -> &MillisHistogram {
@@ -215,6 +231,7 @@ impl ExecutionAggregates {
     pub(super) fn without_maxima(mut self) -> Self {
         self.durations.most = 0;
         self.lateness.most = 0;
+        self.start_delays.most = 0;
         self
     }
 

@@ -219,6 +219,12 @@ impl ExecutionRow {
         in_time.map(|fired| if is_chain_step { 0 } else { fired.since(self.scheduled_at).0 })
     }
 
+    /// Milliseconds from when it was due until its first attempt, which includes every wait. `None` for backfills and steps.
+    #[must_use]
+    pub fn start_delay_ms(&self) -> Option<u64> {
+        Some(self.lateness_ms()? + self.started_at?.since(self.fired_at?).0)
+    }
+
     /// How long it has run, or ran, without the time before a manual retry.
     #[must_use]
     pub fn duration(&self, now: Timestamp) -> Option<Span> {

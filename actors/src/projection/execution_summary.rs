@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use escapement_domain::codec::{self, CodecError};
+use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::execution::state::Status;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -22,7 +22,7 @@ use crate::ports::{Storage, Tree};
 /// Entries per storage scan.
 const SCAN_BATCH: usize = 1_024;
 /// Maximum size of an encoded summary.
-const BYTES_MAX: usize = 64;
+const BYTES_MAX: usize = 128;
 
 /// The fields of an execution that metrics need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub struct ExecutionMetrics {
     pub(super) took: Option<u64>,
     /// Lateness in milliseconds, unless it is a backfill.
     pub(super) late: Option<u64>,
+    /// The start delay in milliseconds.
+    #[serde(with = "Since::<23>")]
+    pub(super) delay: Option<u64>,
 }
 
 impl ExecutionMetrics {
@@ -48,6 +51,8 @@ impl ExecutionMetrics {
             usage: row.attempts.last().and_then(|attempt| attempt.usage),
             took: took.map(|took| took.0),
             late: row.lateness_ms(),
+            // A row without a number may have to stay readable by an older release.
+            delay: row.number.and(row.start_delay_ms()),
         }
     }
 

@@ -4,12 +4,14 @@
 //! walks back, so its cost depends on the page size and not on the stream length.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::state::Stream;
 
+use super::marks::{self, Mark};
 use crate::event_log::EventLog;
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 use crate::persistence::keys;
@@ -37,15 +39,19 @@ pub(super) struct StreamIndex {
 
 /// The index entries written in a batch.
 #[derive(Debug)]
-pub(super) struct StreamIndexFlush(Vec<(TenantId, TaskId, u64)>);
+pub(super) struct StreamIndexFlush(BTreeMap<(TenantId, TaskId, u64), u64>);
 
 impl StreamIndex {
     /// Indexes a record at every stride. A task's deletion is indexed too, because the state then no longer
     /// knows where its stream ends.
     pub(super) fn fold(&mut self, record: &Record) {
+        let (tenant, sequence) = (record.header.tenant, record.header.sequence);
+        self.pending.extend(
+            Mark::of(record).iter().map(|mark| ((tenant, mark.key(), sequence / marks::STRIDE), sequence)),
+        );
         let (Some(link), Some(task)) = (record.header.stream, record.event.task()) else { return };
         if link.position % STRIDE == 0 || matches!(record.event, Event::TaskDeleted { .. }) {
-            self.pending.insert((record.header.tenant, task, link.position), record.header.sequence);
+            self.pending.insert((tenant, task, link.position), sequence);
         }
     }
 
@@ -59,13 +65,24 @@ impl StreamIndex {
             key: keys::position(*tenant, *task, *position),
             value: Some(sequence.to_be_bytes().to_vec()),
         }));
-        StreamIndexFlush(self.pending.keys().copied().collect())
+        StreamIndexFlush(self.pending.clone())
     }
 
     pub(super) fn flushed(&mut self, flush: &StreamIndexFlush) {
-        for key in &flush.0 {
-            self.pending.remove(key);
-        }
+        // The entry of a mark may have changed since.
+        self.pending.retain(|key, sequence| flush.0.get(key) != Some(sequence));
+    }
+
+    /// The positions of the in-memory entries in a range.
+    pub(super) fn positions(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+        range: Range<u64>,
+    ) -> impl Iterator<Item = u64> {
+        self.pending
+            .range((tenant, task, range.start)..(tenant, task, range.end))
+            .map(|((.., position), _)| *position)
     }
 
     /// Returns the first in-memory entry at or after a position.

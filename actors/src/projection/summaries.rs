@@ -105,6 +105,7 @@ impl Summary {
             | Event::CalendarPut { .. }
             | Event::CalendarDeleted { .. }
             | Event::Corrected(_) => Self::EVERYTHING,
+            Event::Change(..) if event.task().is_some() => Self::EVERYTHING,
             _ => Self::NOTHING,
         }
     }

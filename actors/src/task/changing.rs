@@ -15,7 +15,7 @@ use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Stamp, Timestamp};
 use futures::future::{join, join_all};
 
-use super::drafting::{ExistingTask, SubmissionTimes, new_task, replacement, unschedulable};
+use super::drafting::{ExistingTask, SubmissionTimes, new_task, replacement, restored, unschedulable};
 use super::proposing::{Proposer, overdue};
 use crate::intent::{SubmitError, TaskChangeRequest, TaskChangeRequests};
 use crate::machine::Machine;
@@ -127,6 +127,9 @@ fn change(
 ) -> Result<TaskChange, SubmitError> {
     Ok(match requested {
         TaskChangeRequest::Create(draft) => TaskChange::Create(new_task((**draft).clone(), times)?),
+        TaskChangeRequest::Restore(draft, lineage, _) => {
+            TaskChange::Restore(restored(draft, lineage.created_at, times.at)?, lineage.clone(), Since)
+        }
         TaskChangeRequest::Update { task, version, definition, paused } => {
             let (rules, definition, next) = replacement(*task, definition, present, times)?;
             TaskChange::Update { task: *task, version: *version, rules, definition, next, paused: *paused }

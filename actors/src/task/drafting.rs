@@ -63,6 +63,21 @@ pub(super) fn planned(draft: Draft, times: SubmissionTimes) -> Result<NewTask, S
     Ok(NewTask { task, rules, definition, created_at: times.at, next, paused })
 }
 
+/// Builds a deleted task again. It has only the occurrences after `at`, so one that has run cannot run again.
+///
+/// # Errors
+/// As [`new_task`].
+pub(super) fn restored(
+    draft: &Draft,
+    first_created_at: Timestamp,
+    at: Timestamp,
+) -> Result<NewTask, SubmitError> {
+    let Draft { task, definition, paused } = draft;
+    let next = compile(definition, *task, first_created_at)?.next_after(at);
+    let (rules, definition) = (Box::new(Rules::of(definition)), to_envelope(definition)?);
+    Ok(NewTask { task: *task, rules, definition, created_at: at, next, paused: *paused })
+}
+
 /// Builds each task of a list with [`new_task`] or [`planned`]. Error pointers are prefixed with the task's
 /// index.
 ///

@@ -34,6 +34,7 @@ use tokio::sync::oneshot;
 use self::actor::execute;
 pub use self::changing::dry_run;
 use self::pairing::LeasePairing;
+pub(crate) use self::proposing::overdue;
 use self::proposing::{Proposer, execute_idempotently};
 use self::router::{Submit, TaskRouterActor};
 use crate::disk_space::DiskSpaceWatch;

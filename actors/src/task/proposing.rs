@@ -173,7 +173,7 @@ fn adds_work(request: &Request) -> bool {
 }
 
 /// Returns the next request that must settle occurrences before a task changes.
-pub(super) fn overdue(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
+pub(crate) fn overdue(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
     overdue_occurrences(task, replica, at).or_else(|| overdue_moved(task, at))
 }
 

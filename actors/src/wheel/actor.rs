@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use super::filling::{Filled, fill};
 use super::planning::{Batch, PlanOutcome, catches_up};
 use super::rate_limit::CatchUpLimiter;
-use super::timers::{ExecutionWait, Timers, slot_of, waits_of};
+use super::timers::{ExecutionWait, Timers};
 use super::timetables::Timetables;
 use super::upkeep::Upkeep;
 use super::{WheelCounters, WheelDependencies, replanning, rewinding};
@@ -525,28 +525,8 @@ impl StreamHandler<Applied> for WheelActor {
             self.begin(term, ctx);
             return;
         }
-        applied.records.iter().for_each(|record| running_wheel.upkeep.on_record(record));
-        let slots = applied.records.iter().filter_map(|record| slot_of(&record.event));
-        let pauses = &mut running_wheel.upkeep.pauses;
-        let expiries = &mut running_wheel.upkeep.expiries;
-        let queues = &mut running_wheel.upkeep.queues;
-        let timers = &mut running_wheel.timers;
-        self.dependencies.machine.read(|replica| {
-            for slot in slots {
-                timers.arm_slot(slot, replica);
-                if let Some(task) = replica.tasks().get(slot) {
-                    pauses.note(task);
-                    expiries.note(task);
-                }
-            }
-            for (execution, opened) in
-                applied.records.iter().filter_map(|record| waits_of(&record.event, replica))
-            {
-                replica.execution(execution).into_iter().for_each(|open| timers.arm_waits(open, opened));
-            }
-            timers.drop_stale_waits(replica);
-            applied.records.iter().for_each(|record| queues.on_record(record, replica));
-        });
+        let RunningWheel { upkeep, timers, .. } = running_wheel;
+        self.dependencies.machine.read(|replica| upkeep.follow(timers, &applied.records, replica));
         self.turn(ctx);
     }
 

@@ -27,11 +27,15 @@ mod timers;
 mod timetables;
 mod unattended;
 mod upkeep;
+mod virtual_time;
+mod wait_notes;
 
 use std::fmt;
 use std::sync::Arc;
 
 pub use self::counters::{WheelCounters, WheelCounts};
+pub use self::virtual_time::VirtualLeader;
+pub use self::wait_notes::NOTE_RENEWAL;
 
 use self::actor::WheelActor;
 use crate::disk_space::DiskSpaceWatch;

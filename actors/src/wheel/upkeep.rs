@@ -1,5 +1,5 @@
 //! The leader's maintenance proposals: leftover work, expired responses, uncommitted bulks, expired breakers,
-//! deadlines, and queues without a worker.
+//! deadlines, queues without a worker, and the reasons of waits.
 //!
 //! Does not contain: when to check, which the caller decides.
 
@@ -21,7 +21,9 @@ use super::breakers::Breakers;
 use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
 use super::pauses::Pauses;
+use super::timers::{Timers, slot_of, waits_of};
 use super::unattended::UnattendedQueues;
+use super::wait_notes::WaitNotes;
 
 /// The first format version that supports clock corrections.
 const CORRECTED_SINCE: u8 = 10;
@@ -35,9 +37,10 @@ pub(super) struct Upkeep {
     continued: bool,
     breakers: Breakers,
     incidents: IncidentTimers,
-    pub(super) pauses: Pauses,
-    pub(super) expiries: Expiries,
-    pub(super) queues: UnattendedQueues,
+    pauses: Pauses,
+    expiries: Expiries,
+    queues: UnattendedQueues,
+    waits: WaitNotes,
 }
 
 impl Upkeep {
@@ -53,13 +56,29 @@ impl Upkeep {
             pauses,
             expiries,
             queues,
+            waits: WaitNotes::new(monotonic),
         }
     }
 
-    /// Tracks the deadlines that an event announces.
-    pub(super) fn on_record(&mut self, record: &Record) {
-        self.breakers.on_record(record);
-        self.incidents.on_record(record);
+    /// Tracks the deadlines that the records of an entry announce, and arms their timers.
+    pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &Replica) {
+        for record in records {
+            self.breakers.on_record(record);
+            self.incidents.on_record(record);
+            self.waits.on_record(record);
+            self.queues.on_record(record, replica);
+        }
+        for slot in records.iter().filter_map(|record| slot_of(&record.event)) {
+            timers.arm_slot(slot, replica);
+            if let Some(task) = replica.tasks().get(slot) {
+                self.pauses.note(task);
+                self.expiries.note(task);
+            }
+        }
+        for (execution, opened) in records.iter().filter_map(|record| waits_of(&record.event, replica)) {
+            replica.execution(execution).into_iter().for_each(|open| timers.arm_waits(open, opened));
+        }
+        timers.drop_stale_waits(replica);
     }
 
     /// Returns the most urgent proposal, if any. Leftover work can take many commands, so other due work is
@@ -121,7 +140,8 @@ impl Upkeep {
                 return Some(Request::Notification(NotificationRequest::Due { notifications, since: Since }));
             }
             let slots = self.expiries.due(replica, now);
-            return (!slots.is_empty()).then_some(Request::ExpireTasks(slots, Since));
+            let expiry = (!slots.is_empty()).then_some(Request::ExpireTasks(slots, Since));
+            return expiry.or_else(|| self.waits.due(replica, now, monotonic));
         }
         self.window_at = monotonic + WINDOW_TICK.into();
         let commands = now.minus(COMMAND_WINDOW);

@@ -30,7 +30,7 @@ use crate::handlers::schedules::{self, calendars, occurrences};
 use crate::handlers::tasks::{self, apply, batch, bulk, by_name, versions};
 use crate::handlers::workers::{files, leasing};
 use crate::handlers::workflows::{approvals, publications, runs};
-use crate::handlers::{agent_protocol, alerts, hooks, notifications, secrets, test_results, timers};
+use crate::handlers::{agent_protocol, alerts, changes, hooks, notifications, secrets, test_results, timers};
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
 macro_rules! operation {
@@ -82,6 +82,10 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(tasks::delete, token(ChangeTasks, Task)),
     operation!(versions::list, token(Read, Task)),
     operation!(versions::roll_back, token(ChangeTasks, Task)),
+    operation!(changes::list, token(Read, Closed)),
+    operation!(changes::get, token(Read, Closed)),
+    // Each part needs its own right, which the service checks.
+    operation!(changes::undo, token(Read, Closed)),
     operation!(tasks::run, token(OperateTasks, Task)),
     operation!(tasks::run_many, token(OperateTasks, Task)),
     operation!(tasks::pause, token(OperateTasks, Task)),
@@ -218,6 +222,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(executions::change, token(OperateTasks, Execution)),
     operation!(executions::logs, token(Read, Execution)),
     operation!(executions::causes, token(Read, Execution)),
+    operation!(executions::why, token(Read, Execution)),
     operation!(test_results::list, token(Read, Execution)),
     operation!(test_results::export, token(Read, Execution)),
     operation!(artifacts::list, token(Read, Execution)),
@@ -255,6 +260,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(audit::chains, AUDIT),
     operation!(audit::checkpoint, AUDIT),
     operation!(audit::blocks, AUDIT),
+    operation!(audit::scheduling_state, AUDIT),
     operation!(audit::base, token(AuditAllTenants, Closed)),
     operation!(audit::fires, AUDIT),
     // The cluster

@@ -81,6 +81,8 @@ pub(crate) fn event_data(event: &Event) -> Value {
             "is_base": part.is_base,
             "bytes": part.content.as_ref().map_or(0, escapement_domain::task::sealed::Sealed::size),
         }),
+        Event::Change(event, _) => super::change::change_data(event),
+        Event::WaitNoted(note, _) => super::change::wait_data(note),
         Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),
         Event::Alert(event) => alert_data(event),

@@ -18,6 +18,7 @@ mod alerts;
 mod arguments;
 #[doc(hidden)]
 pub mod audit;
+mod changes;
 #[doc(hidden)]
 pub mod cluster;
 mod executions;

@@ -159,6 +159,7 @@ pub struct Client {
     address: Url,
     read_only: bool,
     checks_status: bool,
+    correlation_id: Option<String>,
 }
 
 impl Client {
@@ -203,6 +204,7 @@ impl Client {
             address: connection.address.clone(),
             read_only: connection.read_only,
             checks_status: false,
+            correlation_id: None,
         })
     }
 
@@ -210,6 +212,12 @@ impl Client {
     /// which the extra requests would disturb.
     pub(crate) fn with_status_checks(self) -> Self {
         Self { checks_status: true, ..self }
+    }
+
+    /// Returns a client whose requests all have this correlation id.
+    #[must_use]
+    pub fn correlated(&self, id: String) -> Self {
+        Self { correlation_id: Some(id), ..self.clone() }
     }
 
     /// Returns a client for another node of the same cluster, given its advertised API address.
@@ -384,6 +392,8 @@ impl Client {
         }
         let url = request.url(&self.address);
         let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
+        let builder =
+            self.correlation_id.iter().fold(builder, |builder, id| builder.header("x-correlation-id", id));
         Ok(match &request.body {
             Some(body) => builder.header(CONTENT_TYPE, "application/json").body(body.clone()),
             None => builder,

@@ -154,6 +154,7 @@ pub(crate) fn metric_label(metric: AlertMetric) -> &'static str {
     match metric {
         AlertMetric::FailureRate => "Failure rate",
         AlertMetric::Lateness => "Start lateness",
+        AlertMetric::StartDelay => "Start delay",
         AlertMetric::Duration => "Execution duration",
         AlertMetric::QueueTime => "Time in the queue",
         AlertMetric::RunningTime => "Current running time",

@@ -60,7 +60,7 @@ struct Line {
     page: String,
     name: String,
     has_failed: bool,
-    cells: [String; 10],
+    cells: [String; 11],
 }
 
 /// The selected period and label, and their statistics.
@@ -210,6 +210,7 @@ impl Line {
             duration_cell(duration.map(|duration| duration.p50)),
             duration_cell(duration.map(|duration| duration.p90)),
             duration_cell(lateness.map(|lateness| lateness.p99)),
+            duration_cell(metrics.start_delay().map(|delay| delay.p99)),
             duration_cell(metrics.usage.map(|used| used.cpu_ms)),
             metrics.usage.map_or_else(String::new, |used| size(used.peak_memory_bytes)),
         ];

@@ -45,6 +45,8 @@ struct ExecutionPage {
     due: DisplayTime,
     icon: StatusIcon,
     state: String,
+    /// Its longest wait.
+    first_cause: Option<String>,
     bar: Option<TimeBar>,
     log: LogView,
     history: ExecutionHistory,
@@ -135,6 +137,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         due: visitor.zone.day(row.scheduled_at),
         icon: status_icon(&visitor, &row),
         state: visitor.zone.localize(&state(&visitor, &row, expected)),
+        first_cause: service.delay_service().first_cause(caller, &row).await,
         bar: TimeBar::of(&visitor, &row, expected),
         log,
         history: ExecutionHistory::of(&visitor, &row, is_full).await,

@@ -46,6 +46,8 @@ struct RunPage {
     title: String,
     icon: StatusIcon,
     state: String,
+    /// Its longest wait.
+    first_cause: Option<String>,
     started: DisplayTime,
     /// Each label with its value, and the path to which that links.
     facts: Vec<(&'static str, String, Option<String>)>,
@@ -199,6 +201,7 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
         icon: status_icon(visitor, &row),
         state: excerpt(visitor.zone.localize(&state(visitor, &row, None))),
         started: visitor.zone.day(row.started_at.unwrap_or(row.scheduled_at)),
+        first_cause: service.delay_service().first_cause(caller, &row).await,
         facts: run.facts(),
         parameters: parameter_values(&row),
         approvals: approvals

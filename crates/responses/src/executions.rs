@@ -94,6 +94,9 @@ pub struct Execution {
     /// measures up to the commit instead.
     #[schema(required = true)]
     pub lateness_ms: Option<u64>,
+    /// Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_delay_ms: Option<u64>,
     /// Milliseconds by which the leader's clock was ahead of most nodes' at the fire: by their clocks, it
     /// fired that much earlier. Negative if later; null if no offset was known.
     #[schema(required = true)]
@@ -417,6 +420,7 @@ impl Execution {
             started_at: row.started_at.map(|instant| instant.to_string()),
             finished_at: row.finished_at.map(|instant| instant.to_string()),
             lateness_ms: row.lateness_ms(),
+            start_delay_ms: row.start_delay_ms(),
             clock_ahead_ms: Some(row.clock_ahead_ms).filter(|ahead| *ahead != 0),
             attempt: row.attempt,
             attempts: row.attempts.iter().map(Attempt::from).collect(),

@@ -75,6 +75,9 @@ pub struct Metrics {
     /// Lateness of fires, excluding backfills; null if there are none.
     #[schema(required = true)]
     pub lateness_ms: Option<Spread>,
+    /// From being due to the first attempt, which includes waits for pools, limits and workers; null if none has started.
+    #[serde(default)]
+    pub start_delay_ms: Option<Spread>,
     /// Total CPU time of all attempts' programs; null if no program ran.
     #[schema(required = true)]
     pub cpu_seconds: Option<f64>,
@@ -111,6 +114,7 @@ impl From<statistics::ExecutionAggregates> for Metrics {
             retries: metrics.retries,
             saved_by_retries: metrics.saved,
             duration_ms: metrics.duration().map(Spread::from),
+            start_delay_ms: metrics.start_delay().map(Spread::from),
             lateness_ms: metrics.lateness().map(Spread::from),
             cpu_seconds: metrics.usage.map(|used| Duration::from_millis(used.cpu_ms).as_secs_f64()),
             peak_memory_bytes: metrics.usage.map(|used| used.peak_memory_bytes),

@@ -13,6 +13,8 @@
 //! | --- | --- |
 //! | `tasks` | creating, changing, listing and applying definitions |
 //! | `executions` | executions, attempts, output, artifacts, dead letters |
+//! | `delays` | where the time of an execution went |
+//! | `changes` | who changed tasks and settings, and undoing it |
 //! | `test_results` | the cases of JUnit reports, merged from artifacts |
 //! | `schedules` | calendars, single occurrences, backfills, forecasts, explanations |
 //! | `workflows` | runs of chains and workflows, approvals, published events |
@@ -37,8 +39,10 @@ pub mod agents;
 pub mod alerts;
 pub mod audit;
 pub mod caller;
+pub mod changes;
 pub mod cluster;
 mod consistency;
+pub mod delays;
 pub mod error;
 pub mod executions;
 mod feature;

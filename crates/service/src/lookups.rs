@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Stream;
 
+use crate::read_models::EventQuery;
 use crate::{Service, ServiceError};
 
 /// How long a new cluster may take to learn that all members support a format.
@@ -23,6 +25,14 @@ impl Service {
             machine.read(|replica| (replica.task(tenant, task).map(|task| task.stream), machine.applied()));
         self.await_folded(applied).await?;
         Ok(head)
+    }
+
+    /// One event, unless it has been pruned.
+    pub(crate) fn event_at(&self, tenant: TenantId, sequence: u64) -> Result<Option<Record>, ServiceError> {
+        let Some(after) = sequence.checked_sub(1) else { return Ok(None) };
+        let page =
+            self.deps.read_models.events(tenant, &EventQuery { after, limit: 1, from: None, to: None })?;
+        Ok(page.records.into_iter().next().filter(|record| record.header.sequence == sequence))
     }
 
     /// Requires every member to support a format version. Waits briefly, because a new leader has to find

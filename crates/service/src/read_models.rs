@@ -22,9 +22,9 @@ use futures::stream::BoxStream;
 
 pub use escapement_actors::projection::{
     AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, EventPage, ExecutionAggregates, ExecutionMetrics,
-    ExecutionPage, ExecutionQuery, ExecutionRow, LineStream, MillisHistogram, Outcome, OutputCursor,
-    OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics,
-    StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
+    ExecutionPage, ExecutionQuery, ExecutionRow, LineStream, Mark, MarkedPage, MillisHistogram, Outcome,
+    OutputCursor, OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector,
+    Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 
 /// Why this node cannot read history. Use another node.
@@ -174,6 +174,19 @@ pub trait ReadModels: Send + Sync + 'static {
     /// # Errors
     /// [`HistoryError`].
     fn events(&self, tenant: TenantId, query: &EventQuery) -> Result<EventPage, HistoryError>;
+    /// Returns a page of the events with a mark in a range of sequences.
+    ///
+    /// # Errors
+    /// [`HistoryError`].
+    fn marked(
+        &self,
+        _tenant: TenantId,
+        _mark: &Mark,
+        _range: Range<u64>,
+        _is_newest_first: bool,
+    ) -> Result<MarkedPage, HistoryError> {
+        Err(HistoryError::Incomplete)
+    }
     /// Returns a sequence number, as high as possible, up to which all of a tenant's events are older than
     /// the given time.
     ///
@@ -303,6 +316,16 @@ impl ReadModels for Projections {
 
     fn before(&self, tenant: TenantId, at: Timestamp) -> Result<u64, HistoryError> {
         Ok(self.log().first_at(tenant, at.into()).map_err(|error| failed(&error.into()))? - 1)
+    }
+
+    fn marked(
+        &self,
+        tenant: TenantId,
+        mark: &Mark,
+        range: Range<u64>,
+        is_newest_first: bool,
+    ) -> Result<MarkedPage, HistoryError> {
+        Projections::marked(self, tenant, mark, range, is_newest_first).map_err(|failure| failed(&failure))
     }
 
     fn statistics(&self, tenant: TenantId) -> Statistics {

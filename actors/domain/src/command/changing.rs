@@ -51,6 +51,8 @@ pub enum TaskChange {
         /// The expected version.
         version: u32,
     },
+    /// It was deleted, and is created again.
+    Restore(NewTask, Box<crate::change::Lineage>, Since<23>),
 }
 
 /// The tasks that were changed atomically.

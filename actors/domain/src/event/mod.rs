@@ -548,4 +548,8 @@ pub enum Event {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// A value is about to be replaced, or a deleted task was restored.
+    Change(Box<crate::change::ChangeEvent>, Since<23>),
+    /// Queued executions wait for a reason.
+    WaitNoted(Box<crate::replica::placement::WaitNote>, Since<23>),
 }

@@ -3,6 +3,7 @@
 use super::Event;
 use crate::activity::Activity;
 use crate::agent::loan::Lent;
+use crate::change::ChangeEvent;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::security::SecurityEvent;
 use crate::timer::TimerOrigin;
@@ -72,6 +73,8 @@ impl Event {
             Self::Monitor(event) => event.name(),
             Self::Workflow(event, _) => event.name(),
             Self::TestResultsRecorded { .. } => "TestResultsRecorded",
+            Self::Change(event, _) => event.name(),
+            Self::WaitNoted(..) => "WaitNoted",
         }
     }
 
@@ -114,6 +117,7 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
+            Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
             _ => None,
         }
     }

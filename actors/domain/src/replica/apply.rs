@@ -16,6 +16,7 @@ use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
+use crate::task::state::Stream;
 use crate::timestamp::{Stamp, Timestamp};
 use crate::workflow::WorkflowRequest;
 
@@ -118,6 +119,8 @@ pub(super) struct ApplyContext<'a> {
     earlier_records: usize,
     /// The units of [work](super::budget) of this command so far.
     pub(super) work: Cell<usize>,
+    /// The stream that a task continues while it is being restored.
+    pub(super) resumed_stream: Option<Stream>,
 }
 
 /// The likely slot of an event's task; `open` is the event's execution.
@@ -161,6 +164,7 @@ impl<'a> ApplyContext<'a> {
             records,
             earlier_records,
             work,
+            resumed_stream: None,
         }
     }
 
@@ -171,6 +175,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Appends an event to its tenant's hash chain and applies it to the state.
     pub(super) fn record(&mut self, tenant: TenantId, mut event: Event) {
+        self.record_previous_value(tenant, &event);
         let Some(head) = self.replica.tenants.get(tenant.0 as usize).map(|tenant| tenant.head) else {
             return;
         };
@@ -184,7 +189,7 @@ impl<'a> ApplyContext<'a> {
             }
         }
         let stream = slot.map(|_| {
-            let stream = task.map(|task| task.stream).unwrap_or_default();
+            let stream = task.map(|task| task.stream).or(self.resumed_stream).unwrap_or_default();
             StreamLink { position: stream.length + 1, previous: stream.last }
         });
         let (actor, correlation_id) = match (event.activity(), self.client) {
@@ -413,6 +418,7 @@ impl<'a> ApplyContext<'a> {
                 let (id, token, outcome, artifacts) = &**delivery;
                 self.complete(*id, *token, outcome, artifacts)
             }
+            Request::NoteWaits(firsts, _) => self.note_waits(firsts),
             Request::RecordTests(part, _) => self.record_tests(part),
             Request::CompleteAttempts(completions, _) => self.complete_all(completions),
             Request::ReportProgress { execution, token, percent, message, of_node } => {

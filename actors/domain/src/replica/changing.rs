@@ -29,6 +29,11 @@ impl ApplyContext<'_> {
             return Err(Rejection::Overtaken { since: Since });
         }
         self.check_task_quota(items)?;
+        let restored = items.iter().filter_map(|(_, change)| match change {
+            TaskChange::Restore(new, ..) => Some(new.task),
+            _ => None,
+        });
+        self.check_ended(&restored.collect())?;
         // A single rejected change has recorded nothing, so it needs no rollback.
         let changed = if items.len() > 1 {
             self.atomically(|step| step.apply_changes(items))
@@ -41,7 +46,9 @@ impl ApplyContext<'_> {
     /// Whether a task that was created or changed since `seen` has the name of a new one.
     fn is_any_name_taken(&self, items: &[Item], seen: u64) -> bool {
         let names = items.iter().filter_map(|(_, change)| match change {
-            TaskChange::Create(new) => Some(new.definition.header().ok()?.name),
+            TaskChange::Create(new) | TaskChange::Restore(new, ..) => {
+                Some(new.definition.header().ok()?.name)
+            }
             TaskChange::Update { .. } | TaskChange::Delete { .. } => None,
         });
         let names: BTreeSet<&str> = names.collect();
@@ -59,6 +66,7 @@ impl ApplyContext<'_> {
     fn is_stale(&self, change: &TaskChange) -> bool {
         match change {
             TaskChange::Create(_) => false,
+            TaskChange::Restore(new, ..) => self.replica.task(self.tenant, new.task).is_some(),
             TaskChange::Update { task, version, .. } | TaskChange::Delete { task, version } => {
                 self.replica.task(self.tenant, *task).is_none_or(|present| present.version != *version)
             }
@@ -69,7 +77,9 @@ impl ApplyContext<'_> {
     /// deleted last.
     fn check_task_quota(&self, items: &[Item]) -> Result<(), Rejection> {
         let freed = items.iter().filter(|(_, change)| matches!(change, TaskChange::Delete { .. })).count();
-        let new = items.iter().filter(|(_, change)| matches!(change, TaskChange::Create(_)));
+        let new = items
+            .iter()
+            .filter(|(_, change)| matches!(change, TaskChange::Create(_) | TaskChange::Restore(..)));
         for (before, (pointer, _)) in new.skip(freed).enumerate() {
             self.check_tasks_quota(self.tenant, before + 1).map_err(|cause| refused(pointer, cause))?;
         }
@@ -93,6 +103,7 @@ impl ApplyContext<'_> {
                 let owner = self.owner();
                 changed.created.push(self.create_validated(tenant, &owner, new)?);
             }
+            TaskChange::Restore(new, lineage, _) => changed.created.push(self.restore_task(new, lineage)?),
             TaskChange::Update { task, rules, definition, next, paused, .. } => {
                 self.update(*task, None, rules, definition, *next)?;
                 self.apply_paused_state(*task, *paused);

@@ -75,6 +75,7 @@ impl Replica {
             Event::Hook(event, _) => self.evolve_hooks(record, event),
             Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
+            Event::Change(event, _) => self.evolve_change(header.tenant, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),
@@ -109,7 +110,7 @@ impl Replica {
             // Applied above.
             Event::Monitor(_) | Event::Workflow(..) | Event::TestResultsRecorded { .. } => {}
             // Informational only; no decision depends on these.
-            Event::TaskProgress { .. } | Event::TaskResultRefused { .. } => {}
+            Event::TaskProgress { .. } | Event::TaskResultRefused { .. } | Event::WaitNoted(..) => {}
         }
         self.update_stream_head(slot, record);
     }

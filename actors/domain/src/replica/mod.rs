@@ -36,6 +36,7 @@ pub mod calendars;
 mod calls;
 pub mod causes;
 pub mod chains;
+mod changes;
 mod changing;
 pub mod corrections;
 pub mod deadlines;
@@ -74,12 +75,14 @@ mod test_histories;
 mod timers;
 pub mod unattended;
 mod users;
+mod wait_notes;
 pub mod window;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use self::wait_notes::{WAIT_NOTES_PER_COMMAND_MAX, WAIT_NOTES_SINCE};
 use alerts::Alerts;
 use backfills::Backfill;
 use bloom_index::{BloomIndex, BloomQuery};

@@ -5,6 +5,7 @@ pub(crate) mod agent_protocol;
 pub(crate) mod agents;
 pub(crate) mod alerts;
 pub(crate) mod audit;
+pub(crate) mod changes;
 pub(crate) mod cluster;
 pub mod executions;
 pub(crate) mod hooks;

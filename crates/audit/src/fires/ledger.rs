@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::agent::{AgentEvent, Hosts};
+use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
@@ -251,7 +252,8 @@ impl Ledger {
         let at = record.header.at;
         if let Event::TaskCreated { created_at, next, .. } = &record.event {
             let settled = next.map_or(*created_at, |next| (*created_at).min(Timestamp(next.0 - 1)));
-            self.timelines.insert(task, TaskTimeline::new(*created_at, settled));
+            // A restored task continues its timeline.
+            self.timelines.entry(task).or_insert_with(|| TaskTimeline::new(*created_at, settled));
         }
         let Some(timeline) = self.timelines.get_mut(&task) else {
             if touches(&record.event, range) {
@@ -266,7 +268,9 @@ impl Ledger {
                 self.names_calendars |= !definition.calendars.is_empty();
                 self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 if *paused {
-                    timeline.pause(*created_at);
+                    timeline.pause(*created_at)
+                } else {
+                    timeline.resume(*created_at)
                 }
                 timeline.define(task, &definition, *created_at, *next, range);
             }
@@ -276,6 +280,9 @@ impl Ledger {
                 self.on_each_host.extend(runs_on_each_host(&definition).then_some(task));
                 timeline.end(at);
                 timeline.define(task, &definition, at, *next, range);
+            }
+            Event::Change(event, _) if let ChangeEvent::Restored(_, lineage) = &**event => {
+                timeline.restore(lineage, at)
             }
             Event::TaskPaused { .. } => timeline.pause(at),
             Event::TaskResumed { .. } => timeline.resume(at),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::agent::AgentEvent;
+use escapement_domain::change::Lineage;
 use escapement_domain::command::Change;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
@@ -186,6 +187,13 @@ impl TaskTimeline {
     pub(super) fn delete(&mut self, at: Timestamp) {
         self.end(at);
         self.deleted_at = Some(at);
+    }
+
+    /// Continues after a deletion. The next event has the definition.
+    pub(super) fn restore(&mut self, lineage: &Lineage, at: Timestamp) {
+        (self.created_at, self.runs, self.deleted_at) = (lineage.created_at, lineage.runs, None);
+        self.settled = self.settled.max(at);
+        self.overrides.retain(|instant, _| *instant <= at);
     }
 
     /// The number of items held for the range.

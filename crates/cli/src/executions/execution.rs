@@ -402,6 +402,10 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     if let Some(lateness) = execution.lateness_ms {
         sheet.line("late by", format!("{lateness} ms"));
     }
+    if let Some(delay) = execution.start_delay_ms {
+        let hint = if delay < 1_000 { "" } else { "; `escapement why` explains it" };
+        sheet.line("start delay", format!("{}{hint}", escapement_domain::timestamp::Span(delay)));
+    }
     if let Some(ahead) = execution.clock_ahead_ms {
         sheet.line("leader's clock", format!("{ahead} ms ahead of most nodes' clocks"));
     }

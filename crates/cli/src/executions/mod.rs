@@ -9,3 +9,4 @@ pub(crate) mod logs;
 pub(crate) mod overview;
 pub(crate) mod step_logs;
 pub(crate) mod text_style;
+pub(crate) mod why;

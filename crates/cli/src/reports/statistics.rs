@@ -68,6 +68,7 @@ fn show(statistics: &Statistics) -> Table {
         ">MEDIAN DURATION",
         ">P90",
         ">LATENESS P99",
+        ">START DELAY P99",
         ">CPU",
         ">MEMORY",
     ];
@@ -76,6 +77,7 @@ fn show(statistics: &Statistics) -> Table {
         Narrow::Hide("CPU"),
         Narrow::Hide("P90"),
         Narrow::Hide("RETRIES"),
+        Narrow::Hide("LATENESS P99"),
         Narrow::Cut("TASK"),
     ]);
     for task in &statistics.tasks {
@@ -86,7 +88,7 @@ fn show(statistics: &Statistics) -> Table {
     table
 }
 
-fn row(name: String, metrics: &Metrics) -> [String; 10] {
+fn row(name: String, metrics: &Metrics) -> [String; 11] {
     let count = |status: &str| metrics.counts.get(status).copied().unwrap_or_default();
     let failed = count("failed") + count("timed_out") + count("lost");
     let rate = metrics.success_rate;
@@ -106,6 +108,7 @@ fn row(name: String, metrics: &Metrics) -> [String; 10] {
         metrics.duration_ms.as_ref().map(|spread| duration(spread.p50)).unwrap_or_default(),
         metrics.duration_ms.as_ref().map(|spread| duration(spread.p90)).unwrap_or_default(),
         metrics.lateness_ms.as_ref().map(|spread| duration(spread.p99)).unwrap_or_default(),
+        metrics.start_delay_ms.as_ref().map(|spread| duration(spread.p99)).unwrap_or_default(),
         used.unwrap_or_default(),
         memory.unwrap_or_default(),
     ]
@@ -131,9 +134,9 @@ mod tests {
             "tasks": [{ "task_id": "7", "task_name": null, "figures": metrics }],
         });
         let expected =
-            "TASK  EXECUTIONS  FAILED  SUCCESS  RETRIES  MEDIAN DURATION   P90  LATENESS P99    CPU  MEMORY
-7           9999       1   99.9 %        2          1s500ms  1m1s                1m15s   3 MiB
-all         9999       1   99.9 %        2          1s500ms  1m1s                1m15s   3 MiB
+            "TASK  EXECUTIONS  FAILED  SUCCESS  RETRIES  MEDIAN DURATION   P90  LATENESS P99  START DELAY P99    CPU  MEMORY
+7           9999       1   99.9 %        2          1s500ms  1m1s                                 1m15s   3 MiB
+all         9999       1   99.9 %        2          1s500ms  1m1s                                 1m15s   3 MiB
 ";
         assert_eq!(show(&read(statistics)).to_string(), expected);
     }

@@ -7,12 +7,12 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_formats::yaml;
+use escapement_documents::tasks::changed_fields;
 use escapement_responses::List;
-use escapement_responses::tasks::version::{TaskVersion, changed_fields};
+use escapement_responses::tasks::version::TaskVersion;
 use serde_json::json;
 
-use super::files::action_difference::action_difference;
+use super::files::action_difference::definition_difference;
 use super::task::{ResolvedTask, TaskName, changed, print_warnings};
 
 const DIFF_EXAMPLES: &str = "\
@@ -131,13 +131,7 @@ fn table(versions: &[TaskVersion], zone: Zone) -> String {
 
 fn print_difference(from: &TaskVersion, to: &TaskVersion, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let names = changed_fields(&from.definition, &to.definition);
-    let without_action = |version: &TaskVersion| {
-        let mut fields = version.definition.as_object().cloned().unwrap_or_default();
-        fields.retain(|name, value| name != "action" && !value.is_null());
-        fields.into()
-    };
-    let mut lines = yaml::difference(&without_action(from), &without_action(to));
-    lines.extend(action_difference(&from.definition["action"], &to.definition["action"]));
+    let lines = definition_difference(&from.definition, &to.definition);
     if screen.output == Output::Json {
         let summary =
             json!({ "from": from.version, "to": to.version, "changed": names, "difference": lines });

@@ -82,7 +82,11 @@ fn threshold(metric: AlertMetric) -> Field {
         AlertMetric::QueueLength => number.hint("The maximum number of waiting executions."),
         AlertMetric::QueueAge => duration.hint("The maximum wait, such as `10m`."),
         AlertMetric::DiskFullIn => duration.hint("The minimum time left. Default: `1d`."),
-        AlertMetric::Lateness | AlertMetric::Duration | AlertMetric::QueueTime | AlertMetric::RunningTime => {
+        AlertMetric::Lateness
+        | AlertMetric::StartDelay
+        | AlertMetric::Duration
+        | AlertMetric::QueueTime
+        | AlertMetric::RunningTime => {
             duration.hint("A duration, such as `5m`. If empty, unusual values raise the alert.")
         }
     }

@@ -37,7 +37,7 @@ pub use self::recognition::{assign_names, search_terms};
 pub use self::systemd::Unit;
 pub use self::systemd::convert_systemd;
 pub use self::systemd::systemd;
-pub use self::validation::validate_task;
+pub use self::validation::{read_task, validate_task};
 
 /// The timeout for jobs without a time limit: the longest that a task allows.
 const UNLIMITED: &str = "7d";

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::Conversion;
 use super::recognition::name;
 use crate::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidationContext, check_among, no_occurrence_error,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, no_occurrence_error,
 };
 
 const TENANT: &str = "import";
@@ -115,28 +115,49 @@ pub fn validate_task(task: &Value, now: Timestamp) -> Result<(), String> {
     if matches!(name(task), "." | "..") {
         return Err("/name: a name that is only dots cannot be part of a URL".to_owned());
     }
+    let names: TaskNames =
+        predecessors(task).zip(1..).map(|(name, id)| (name.to_owned(), vec![TaskId(id)])).collect_tree();
+    let checked = check_offline(task, &names, now, Purpose::Create)?;
+    no_occurrence_error(&checked.definition, "", now).map_or(Ok(()), |error| Err(describe(&error)))
+}
+
+/// Reads one task without a node, assuming that everything in it is allowed. Its times may be in the past.
+///
+/// # Errors
+/// The validation errors, each with its field.
+pub fn read_task(task: &Value, names: &TaskNames, now: Timestamp) -> Result<ValidatedTask, String> {
+    check_offline(task, names, now, Purpose::CreateUnderKey)
+}
+
+fn describe(error: &ValidationError) -> String {
+    match error.pointer.as_str() {
+        "" => error.detail.clone(),
+        pointer => format!("{pointer}: {}", error.detail),
+    }
+}
+
+fn check_offline(
+    task: &Value,
+    names: &TaskNames,
+    now: Timestamp,
+    purpose: Purpose,
+) -> Result<ValidatedTask, String> {
     let allowed = users(task).filter_map(ProgramUser::any).collect();
     let users = ProcessUsers { by_tenant: BTreeMap::from([(TENANT.to_owned(), allowed)]), others: None };
+    let is_trusted = purpose != Purpose::Create;
     let context = ValidationContext {
         now,
-        purpose: Purpose::Create,
+        purpose,
         programs: &ProgramsOffered::Unknown,
         tenant: TENANT,
         rules: &ProcessRules { users, ..ProcessRules::default() },
-        manages_cluster: false,
-        audits: false,
+        manages_cluster: is_trusted,
+        audits: is_trusted,
     };
-    let names: TaskNames =
-        predecessors(task).zip(1..).map(|(name, id)| (name.to_owned(), vec![TaskId(id)])).collect_tree();
     let text = task.to_string();
     let node = json::parse(text.as_bytes()).map_err(|_| "the definition is nested too deeply")?;
-    let describe = |error: &ValidationError| match error.pointer.as_str() {
-        "" => error.detail.clone(),
-        pointer => format!("{pointer}: {}", error.detail),
-    };
-    let checked = check_among(node, "", &context, &names)
-        .map_err(|errors| errors.iter().map(describe).collect::<Vec<_>>().join("; "))?;
-    no_occurrence_error(&checked.definition, "", now).map_or(Ok(()), |error| Err(describe(&error)))
+    check_among(node, "", &context, names)
+        .map_err(|errors| errors.iter().map(describe).collect::<Vec<_>>().join("; "))
 }
 
 fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
@@ -144,7 +165,10 @@ fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
 }
 
 fn users(task: &Value) -> impl Iterator<Item = &str> {
-    let steps = task["steps"].as_array().into_iter().flatten();
+    let lists = [&task["steps"], &task["finally"], &task["action"]["steps"]].into_iter();
+    let steps = lists.flat_map(|it| {
+        it.as_array().into_iter().flatten().chain(it.as_object().into_iter().flat_map(|it| it.values()))
+    });
     steps.chain([task]).filter_map(|step| step["action"]["user"].as_str())
 }
 

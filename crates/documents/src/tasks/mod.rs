@@ -207,3 +207,13 @@ pub fn definition_json(definition: &Definition) -> Value {
     }
     document
 }
+
+/// The names of the fields in which two definitions differ, including those that only one of them has.
+#[must_use]
+pub fn changed_fields(before: &Value, after: &Value) -> Vec<String> {
+    let names = [before, after].into_iter().filter_map(Value::as_object).flat_map(|fields| fields.keys());
+    let mut changed: Vec<String> = names.filter(|name| before[name] != after[name]).cloned().collect();
+    changed.sort();
+    changed.dedup();
+    changed
+}

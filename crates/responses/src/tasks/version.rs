@@ -1,6 +1,6 @@
 //! Types for the versions of a task's definition.
 
-use escapement_documents::tasks::{TaskDefinition, definition_json};
+use escapement_documents::tasks::{TaskDefinition, changed_fields, definition_json};
 use escapement_service::DefinitionVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -37,16 +37,6 @@ impl TaskVersion {
             definition,
         }
     }
-}
-
-/// The names of the fields in which two definitions differ, including those that only one of them has.
-#[must_use]
-pub fn changed_fields(before: &Value, after: &Value) -> Vec<String> {
-    let names = [before, after].into_iter().filter_map(Value::as_object).flat_map(|fields| fields.keys());
-    let mut changed: Vec<String> = names.filter(|name| before[name] != after[name]).cloned().collect();
-    changed.sort();
-    changed.dedup();
-    changed
 }
 
 /// The version to return to.

@@ -25,7 +25,7 @@ request_body! {
     /// The definition of an alert rule.
     #[derive(Debug, ToSchema)]
     pub struct AlertDefinition("an alert rule") ignoring READ_ONLY {
-        /// `failure_rate`, `lateness`, `duration`, `queue_time`, `running_time`, `disk_free`,
+        /// `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
         /// `disk_full_in`, `queue_length` or `queue_age`.
         #[schema(example = "failure_rate")]
         figure: AlertMetric as String = required(Field::word),

@@ -27,6 +27,8 @@ pub enum AlertMetric {
     QueueAge,
     /// Time until the first disk of any node is full at its current rate, in ms.
     DiskFullIn,
+    /// 90th percentile of the time from being due to the first attempt, in ms.
+    StartDelay,
 }
 
 impl AlertMetric {
@@ -47,6 +49,7 @@ impl Words for AlertMetric {
     const WORDS: &'static [(&'static str, Self)] = &[
         ("failure_rate", Self::FailureRate),
         ("lateness", Self::Lateness),
+        ("start_delay", Self::StartDelay),
         ("duration", Self::Duration),
         ("queue_time", Self::QueueTime),
         ("running_time", Self::RunningTime),

@@ -8,6 +8,7 @@ use escapement_domain::alert::{AlertFinding, AlertRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::Replica;
+use escapement_domain::replica::WAIT_NOTES_SINCE;
 use escapement_domain::replica::alerts::{SETTLEMENT_FORMAT, StoredAlert};
 use escapement_domain::response::Rejection;
 use escapement_domain::timestamp::Timestamp;
@@ -68,6 +69,9 @@ impl<'a> AlertService<'a> {
         self.require_format(FORMAT, "alert rules").await?;
         if rule.figure == AlertMetric::DiskFullIn {
             self.require_format(DISK_FORECAST_FORMAT, "alert rules on `disk_full_in`").await?;
+        }
+        if rule.figure == AlertMetric::StartDelay {
+            self.require_format(WAIT_NOTES_SINCE, "alert rules on `start_delay`").await?;
         }
         self.settle_in_older_format(caller.tenant(), name).await?;
         let rule = serde_json::to_string(&rule).map_err(|error| ServiceError::internal(error.to_string()))?;

@@ -84,6 +84,7 @@ impl AlertRule {
             AlertMetric::FailureRate if row.status.is_failure() => Some(1_000),
             AlertMetric::FailureRate => (row.status == Status::Succeeded).then_some(0),
             AlertMetric::Lateness => row.lateness_ms(),
+            AlertMetric::StartDelay => row.start_delay_ms(),
             AlertMetric::Duration | AlertMetric::RunningTime if row.status != Status::Succeeded => None,
             AlertMetric::Duration | AlertMetric::RunningTime => Some(row.final_duration()?.0),
             AlertMetric::QueueTime => Some(row.started_at?.since(row.fired_at?).0),
@@ -116,7 +117,9 @@ impl AlertRule {
         let value = match self.figure {
             _ if count == 0 => return None,
             AlertMetric::FailureRate => values.iter().sum::<u64>() / count as u64,
-            AlertMetric::Lateness | AlertMetric::QueueTime => values[(count * 9).div_ceil(10) - 1],
+            AlertMetric::Lateness | AlertMetric::StartDelay | AlertMetric::QueueTime => {
+                values[(count * 9).div_ceil(10) - 1]
+            }
             _ => values[(count - 1) / 2],
         };
         Some(Measurement { value, executions: count as u64 })
@@ -137,6 +140,7 @@ impl AlertRule {
                     succeeded += rollup.metrics.succeeded();
                 }
                 AlertMetric::Lateness => times.join(rollup.metrics.latenesses()),
+                AlertMetric::StartDelay => times.join(rollup.metrics.start_delays()),
                 AlertMetric::QueueTime => times.join(rollup.queue_times()),
                 _ => times.join(rollup.metrics.durations()),
             }
@@ -145,7 +149,9 @@ impl AlertRule {
             AlertMetric::FailureRate => {
                 ((failed * 1_000).checked_div(failed + succeeded)?, failed + succeeded)
             }
-            AlertMetric::Lateness | AlertMetric::QueueTime => (times.quantile(900)?, times.count()),
+            AlertMetric::Lateness | AlertMetric::StartDelay | AlertMetric::QueueTime => {
+                (times.quantile(900)?, times.count())
+            }
             _ => (times.quantile(500)?, times.count()),
         };
         Some(Measurement { value, executions })
@@ -178,6 +184,7 @@ impl AlertRule {
         let message = match self.figure {
             AlertMetric::FailureRate => format!("{found} of {count} executions failed"),
             AlertMetric::Lateness => format!("lateness p90 of {count} executions was {found}"),
+            AlertMetric::StartDelay => format!("start delay p90 of {count} executions was {found}"),
             AlertMetric::QueueTime => format!("queue time p90 of {count} executions was {found}"),
             _ => format!("median duration of {count} executions was {found}"),
         };

@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::KnownChain;
+use escapement_audit::backtest::SchedulingState;
 use escapement_audit::merkle::Tree;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
@@ -166,6 +167,33 @@ impl<'a> AuditService<'a> {
         self.await_stored(index).await?;
         let number = self.tenant_number(name).ok_or(ServiceError::NoSuchTenant)?;
         Ok(self.deps.read_models.blocks(number, from, BLOCK_BYTES_PER_RESPONSE)?)
+    }
+
+    /// Returns the state from which a backtest of the time since `from` starts.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn scheduling_state(
+        self,
+        caller: &Caller,
+        from: Timestamp,
+    ) -> Result<SchedulingState, ServiceError> {
+        let name = may_audit(caller, None)?;
+        self.await_history(caller.consistency).await?;
+        let (tenant, now) = (self.tenant_number(name).ok_or(ServiceError::NoSuchTenant)?, self.now());
+        let (state, deleted) = self.deps.machine.read(|replica| {
+            (
+                SchedulingState::of(replica, tenant, now),
+                replica.deletions().get(&tenant).map_or(0, |it| it.sequence),
+            )
+        });
+        let reason = format!("a backtest takes at most {} tasks", SchedulingState::TASKS_MAX);
+        let mut state = state.ok_or(ServiceError::Unprepared { reason })?;
+        let pruned = self.deps.read_models.begin(tenant).sequence;
+        state.start = self.deps.read_models.before(tenant, from)?.max(pruned).max(deleted).min(state.head);
+        state.is_pruned = pruned > 0 && state.start == pruned;
+        Ok(state)
     }
 
     /// Returns one piece, counted from 0, of the compaction snapshot. Returns `None` after the last piece, or

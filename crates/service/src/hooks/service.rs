@@ -201,6 +201,23 @@ impl<'a> HookService<'a> {
         serde_json::from_str(&text).map_err(|_| "the hook's credentials are damaged".to_owned())
     }
 
+    /// Gives a hook an earlier definition, URL and secret.
+    pub(crate) async fn restore_hook(
+        self,
+        caller: &Caller,
+        name: &str,
+        hook: Hook,
+        credentials: &str,
+    ) -> Result<(), ServiceError> {
+        caller.may(Permission::ManageHooks)?;
+        let credentials: Credentials = serde_json::from_str(credentials)
+            .map_err(|_| ServiceError::internal("a hook's credentials are damaged"))?;
+        if credentials.secret.as_deref().and_then(referenced_secret).is_some() {
+            caller.may(Permission::ManageSecrets)?;
+        }
+        self.store(caller, name, hook, &credentials, self.find(caller, name).as_ref()).await
+    }
+
     fn fresh_key(self) -> String {
         format!("{:032x}{:032x}", self.entropy().bits(), self.entropy().bits())
     }

@@ -12,7 +12,7 @@ use escapement_domain::words::Words as _;
 
 use super::destinations::describe;
 use super::reasons::with_rounded_durations;
-use super::rule::APPROVAL_REQUESTED;
+use super::rule::{APPROVAL_REQUESTED, LATE, OVERDUE};
 use super::{IncidentReference, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
 use crate::read_models::ExecutionRow;
@@ -155,6 +155,11 @@ impl NotificationService<'_> {
         for (position, subject) in message.subjects.iter_mut().enumerate() {
             self.add_details(caller, subject, position < SUBJECTS_WITH_OUTPUT).await;
         }
+        if [LATE, OVERDUE].contains(&&*message.event) {
+            for subject in message.subjects.iter_mut().take(SUBJECTS_WITH_OUTPUT) {
+                self.add_first_cause(caller, subject).await;
+            }
+        }
         if matches!(message.phase, Phase::Reminder | Phase::Escalated) {
             self.refresh_alerts(&tracker, &mut message).await;
         }
@@ -201,6 +206,15 @@ impl NotificationService<'_> {
             if let Some(new_failures) = new_failures {
                 subject.reason = format!("{new_failures}; {}", subject.reason);
             }
+        }
+    }
+
+    async fn add_first_cause(self, caller: &Caller, subject: &mut Subject) {
+        if let Some(row) =
+            subject.execution.and_then(|id| self.execution_service().find_execution(caller, id).ok())
+            && let Some(cause) = self.delay_service().first_cause(caller, &row).await
+        {
+            subject.reason = format!("{}; first cause: {cause}", subject.reason);
         }
     }
 

@@ -20,7 +20,7 @@ struct ReportPage {
     about: String,
     columns: Vec<Column>,
     width: u64,
-    rows: Vec<[String; 8]>,
+    rows: Vec<[String; 9]>,
     findings: Vec<(String, Vec<String>)>,
 }
 
@@ -62,7 +62,7 @@ impl Report {
     }
 }
 
-fn row(name: String, metrics: &ExecutionAggregates) -> [String; 8] {
+fn row(name: String, metrics: &ExecutionAggregates) -> [String; 9] {
     let duration = metrics.duration();
     let lateness = metrics.lateness();
     [
@@ -74,6 +74,7 @@ fn row(name: String, metrics: &ExecutionAggregates) -> [String; 8] {
         format_duration(duration.map(|duration| duration.p50)),
         format_duration(duration.map(|duration| duration.p90)),
         format_duration(lateness.map(|lateness| lateness.p99)),
+        format_duration(metrics.start_delay().map(|delay| delay.p99)),
     ]
 }
 

@@ -6,7 +6,7 @@ use escapement_formats::csv::{lines, optional_cell};
 use super::Report;
 use super::statistics::{ExecutionAggregates, Statistics};
 
-const HEAD: &str = "task_id,task,runs,succeeded,failed,success_rate,retries,took_p50_ms,took_p90_ms,late_p99_ms,cpu_ms,peak_memory_bytes";
+const HEAD: &str = "task_id,task,runs,succeeded,failed,success_rate,retries,took_p50_ms,took_p90_ms,late_p99_ms,cpu_ms,peak_memory_bytes,start_delay_p99_ms";
 
 impl Report {
     /// The report as CSV.
@@ -34,6 +34,7 @@ pub fn table(found: &Statistics) -> String {
             optional_cell(lateness.map(|lateness| lateness.p99)),
             optional_cell(metrics.usage.map(|used| used.cpu_ms)),
             optional_cell(metrics.usage.map(|used| used.peak_memory_bytes)),
+            optional_cell(metrics.start_delay().map(|delay| delay.p99)),
         ]
     };
     format!("{HEAD}\r\n{}", lines(&found.tasks.iter().map(row).collect()))

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range};
 use escapement_boxed::boxed;
+use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
@@ -352,7 +353,13 @@ pub(crate) fn unchanged_since(task: &Task, at: Timestamp) -> bool {
 /// Tracks the definition that was in effect at `at`.
 fn note(history: &mut Option<TaskHistory>, record: &Record, at: Timestamp) -> Result<(), ServiceError> {
     match (&record.event, history) {
-        (Event::TaskCreated { definition, created_at, .. }, history) => {
+        (Event::Change(event, _), Some(history))
+            if record.header.at <= at
+                && let ChangeEvent::Restored(..) = **event =>
+        {
+            history.deleted_at = None;
+        }
+        (Event::TaskCreated { definition, created_at, .. }, history @ None) => {
             let definition = definition.open_definition()?;
             let created_at = *created_at;
             *history = Some(TaskHistory { fire: None, definition, created_at, deleted_at: None });

@@ -105,7 +105,10 @@ fn has_begun(
         let page = stream(after, SCAN_BATCH)?;
         for record in &page.records {
             match &record.event {
-                Event::TaskCreated { .. } => return Ok(version <= 1),
+                // A restored task is created again, and continues its versions.
+                Event::TaskCreated { .. } if record.header.stream.is_none_or(|link| link.position == 1) => {
+                    return Ok(version <= 1);
+                }
                 // Events before an update belong to the previous version.
                 Event::TaskUpdated { version: changed, .. } => {
                     return Ok(if is_next { *changed >= version } else { *changed > version });

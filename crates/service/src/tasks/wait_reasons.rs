@@ -259,7 +259,7 @@ pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String>
     }
 }
 
-fn gate_name(gate: &ConcurrencyLimit) -> (&'static str, String) {
+pub(crate) fn gate_name(gate: &ConcurrencyLimit) -> (&'static str, String) {
     match gate {
         ConcurrencyLimit::Pool(name) => ("pool", format!("the pool `{name}`")),
         ConcurrencyLimit::Label(label) => ("limit", format!("a slot under the limit on the label `{label}`")),
@@ -269,7 +269,7 @@ fn gate_name(gate: &ConcurrencyLimit) -> (&'static str, String) {
 }
 
 /// Names the capability that a requirement needs.
-pub(super) fn offer(requirement: &Requirement) -> String {
+pub(crate) fn offer(requirement: &Requirement) -> String {
     match requirement {
         Requirement::Builtin => "built-in operations".into(),
         Requirement::Http => "HTTP calls".into(),

@@ -24,7 +24,6 @@ use super::history::{History, RunRecord, RunSummary};
 use super::loading::Budget;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::read_models::EventQuery;
 
 /// How often runs with results are checked for their end.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -236,12 +235,5 @@ impl<'a> TestResultService<'a> {
             .skip_while(|record| !record.is_base)
             .for_each(|record| history.apply(record));
         Ok((history, bytes > READ_BYTES_MAX && runs.len() < extent.runs && sequence > 0))
-    }
-
-    fn event_at(self, tenant: TenantId, sequence: u64) -> Result<Option<Record>, ServiceError> {
-        let Some(after) = sequence.checked_sub(1) else { return Ok(None) };
-        let page =
-            self.deps.read_models.events(tenant, &EventQuery { after, limit: 1, from: None, to: None })?;
-        Ok(page.records.into_iter().next().filter(|record| record.header.sequence == sequence))
     }
 }

@@ -188,6 +188,13 @@ class Operations:
         return Call("GET", "/api/audit/fires", query={"from": from_, "to": to, "task": task, "limit": limit,
             "cursor": cursor, "tenant": tenant})
 
+    @Stream
+    def read_scheduling_state(self, *, from_: str | None = None, consistency: str | None = None) -> Call[bytes]:
+        """Returns the tasks, calendars, limits and workers from which `escapement apply --backtest` starts. The form is
+        that of the node's release, and may change with the next."""
+        return Call("GET", "/api/audit/scheduling-state", query={"from": from_, "consistency": consistency},
+            accept="application/octet-stream")
+
     @Operation
     def list_breakers(self, *, limit: int | None = None, cursor: str | None = None,
         consistency: str | None = None) -> Call[m.ListBreaker]:
@@ -227,6 +234,26 @@ class Operations:
         """Creates or replaces a calendar. Tasks that reference it are rescheduled immediately."""
         return Call("PUT", "/api/calendars/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key},
             body=body)
+
+    @Operation
+    def list_changes(self, *, of: str | None = None, limit: int | None = None, cursor: str | None = None,
+        consistency: str | None = None) -> Call[m.ListRecordedChange]:
+        """Lists who changed tasks and settings, newest first, and at most 100 in a page."""
+        return Call("GET", "/api/changes", query={"of": of, "limit": limit, "cursor": cursor,
+            "consistency": consistency})
+
+    @Operation
+    def get_change(self, change: int, *, consistency: str | None = None) -> Call[m.RecordedChange]:
+        """Returns a change, with the values before and after it."""
+        return Call("GET", "/api/changes/{change}", {"change": change}, query={"consistency": consistency})
+
+    @Operation
+    def undo_change(self, change: int, *, dry_run: bool | None = None, force: bool | None = None,
+        backfill: bool | None = None, only: str | None = None) -> Call[m.Undo]:
+        """Returns tasks and settings to their values before a change, which needs the right to change each. Tasks are
+        reverted atomically. The request can be repeated."""
+        return Call("POST", "/api/changes/{change}/undo", {"change": change}, query={"dry_run": dry_run, "force": force,
+            "backfill": backfill, "only": only})
 
     @Stream
     def create_backup(self, *, consistency: str | None = None, files: bool | None = None) -> Call[bytes]:
@@ -468,6 +495,11 @@ class Operations:
         """Returns the merged results of an execution or a workflow run as one `JUnit` XML report."""
         return Call("GET", "/api/executions/{id}/tests/export", {"id": id}, query={"consistency": consistency},
             accept="application/xml")
+
+    @Operation
+    def explain_delay(self, id: str, *, consistency: str | None = None) -> Call[m.DelayExplanation]:
+        """Explains where the time of an execution or a run went: what it waited for, and who held that."""
+        return Call("GET", "/api/executions/{id}/why", {"id": id}, query={"consistency": consistency})
 
     @Operation
     def list_grants(self, *, limit: int | None = None, cursor: str | None = None,

@@ -79,6 +79,9 @@ ChainCheckpoint = TypedDict("ChainCheckpoint", {"events": int, "hash": str, "let
     "tenant": str})
 Chains = TypedDict("Chains", {"all_tenants": bool, "items": "list[Chain]", "let_go_log_index": int, "log_index": int,
     "next_cursor": NotRequired[str | None], "state_hash": str | None})
+ChangePart = TypedDict("ChangePart", {"action": str, "after": NotRequired[dict[str, Any] | None],
+    "before": NotRequired[dict[str, Any] | None], "is_overtaken": NotRequired[bool], "kind": str, "name": str,
+    "subject": str})
 ChangedOccurrence = TypedDict("ChangedOccurrence", {"at": str, "do": str, "done": bool, "to": str | None})
 Checkpoint = TypedDict("Checkpoint", {"at": str, "cluster": str, "key": str, "log_index": int, "signature": str,
     "tenants": "list[ChainCheckpoint]"})
@@ -102,6 +105,10 @@ CronTrigger = TypedDict("CronTrigger", {"dst": NotRequired["Dst"], "expression":
     "timezone": NotRequired[str], "type": Literal['cron']})
 DeadLettersRetried = TypedDict("DeadLettersRetried", {"next_cursor": str | None, "refused": "list[NotRetried]",
     "retried": list[str]})
+DelayExplanation = TypedDict("DelayExplanation", {"first_cause": str | None, "past_deadline_ms": int | None,
+    "periods": "list[DelayPeriod]", "start_delay_ms": int | None, "summary": str})
+DelayPeriod = TypedDict("DelayPeriod", {"detail": str, "duration_ms": int, "from": str, "holders": list[str],
+    "notes": list[str], "reason": str})
 Delayed = TypedDict("Delayed", {"error": str, "since": str})
 Destination = TypedDict("Destination", {"dropped": int, "failing": "Delayed | None", "id": str, "recipient": str | None,
     "step": int, "type": str, "undelivered": int, "waiting": int})
@@ -126,9 +133,9 @@ Execution = TypedDict("Execution", {"attempt": int, "attempts": "list[Attempt]",
     "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
     "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
-    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
-    "trigger": "TriggeredBy", "waiting_for": str | None})
+    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
+    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
+    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None})
 ExecutionChange = TypedDict("ExecutionChange", {"priority": int})
 Explanation = TypedDict("Explanation", {"instant": "Instant | None", "next": "list[Occurrence]", "schedule": str,
     "state": str, "task_id": str, "timezone": str, "waits_for": "list[Wait]"})
@@ -140,7 +147,7 @@ FailureCause = TypedDict("FailureCause", {"count": int, "error": str, "execution
 FieldError = TypedDict("FieldError", {"detail": str, "pointer": str})
 Figures = TypedDict("Figures", {"counts": dict[str, int], "cpu_seconds": float | None, "duration_ms": "Spread | None",
     "executions": int, "lateness_ms": "Spread | None", "peak_memory_bytes": int | None, "retries": int,
-    "saved_by_retries": int, "success_rate": float | None})
+    "saved_by_retries": int, "start_delay_ms": NotRequired["Spread | None"], "success_rate": float | None})
 FireTotals = TypedDict("FireTotals", {"delayed_by_overlap": int, "late": int, "missed": int, "on_time": int,
     "pending": int, "skipped": int, "unexpected": int})
 Fires = TypedDict("Fires", {"fires": list[str], "occurrences": "list[Occurrence]", "timezone": str})
@@ -194,10 +201,10 @@ Leased = TypedDict("Leased", {"attempt": int, "attempts": "list[Attempt]",
     "lateness_ms": int | None, "log_index": int, "matrix": dict[str, Any] | None, "number": NotRequired[int | None],
     "parameters": dict[str, Any] | None, "priority": int | None, "progress": "Progress | None", "reason": str | None,
     "result": Any, "retry_items": list[Any] | None, "round": int | None, "run_id": str, "scheduled_at": str,
-    "started_at": str | None, "status": "Status", "step": str | None, "task_id": str, "task_name": str | None,
-    "task_version": int, "tenant": str, "timer_key": NotRequired[str | None], "title": NotRequired[str | None],
-    "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int, "lease_token": str, "lease_until": str,
-    "payload": Any, "traceparent": str})
+    "start_delay_ms": NotRequired[int | None], "started_at": str | None, "status": "Status", "step": str | None,
+    "task_id": str, "task_name": str | None, "task_version": int, "tenant": str, "timer_key": NotRequired[str | None],
+    "title": NotRequired[str | None], "trigger": "TriggeredBy", "waiting_for": str | None, "lease_ms": int,
+    "lease_token": str, "lease_until": str, "payload": Any, "traceparent": str})
 LeasedJob = TypedDict("LeasedJob", {"attempt": int, "execution": NotRequired["Execution | None"], "id": str,
     "lease_ms": int, "lease_token": str, "lease_until": str, "parameters": dict[str, Any] | None, "payload": Any,
     "retry_items": list[Any] | None, "scheduled_at": str, "task_id": str, "task_name": str | None,
@@ -241,6 +248,8 @@ ListNotification = TypedDict("ListNotification", {"items": "list[Notification]",
 ListPool = TypedDict("ListPool", {"items": "list[Pool]", "next_cursor": NotRequired[str | None]})
 ListQueue = TypedDict("ListQueue", {"items": "list[Queue]", "next_cursor": NotRequired[str | None]})
 ListQuota = TypedDict("ListQuota", {"items": "list[Quota]", "next_cursor": NotRequired[str | None]})
+ListRecordedChange = TypedDict("ListRecordedChange", {"items": "list[RecordedChange]",
+    "next_cursor": NotRequired[str | None]})
 ListRevokedToken = TypedDict("ListRevokedToken", {"items": "list[RevokedToken]",
     "next_cursor": NotRequired[str | None]})
 ListSecret = TypedDict("ListSecret", {"items": "list[Secret]", "next_cursor": NotRequired[str | None]})
@@ -342,6 +351,8 @@ QuotaUse = TypedDict("QuotaUse", {"fires_this_minute": int | None, "open_executi
     "tasks": int})
 RaisedAlert = TypedDict("RaisedAlert", {"at": str, "execution_id": str | None, "reason": str, "task_id": str | None,
     "task_name": str | None})
+RecordedChange = TypedDict("RecordedChange", {"at": str, "by": str, "count": int, "id": int,
+    "parts": "list[ChangePart]", "undoes": int | None})
 ReloadedConfiguration = TypedDict("ReloadedConfiguration", {"file": str, "needs_restart": list[str], "node": int,
     "taken_over": list[str], "warnings": list[str]})
 Replay = TypedDict("Replay", {"after": int})
@@ -387,6 +398,8 @@ StepApproval = TypedDict("StepApproval", {"expires": NotRequired[str | None], "n
 StepCall = TypedDict("StepCall", {"parameters": NotRequired[dict[str, Any]], "task": str})
 StoredOutput = TypedDict("StoredOutput", {"stored": int})
 Successor = TypedDict("Successor", {"to": NotRequired[int | None]})
+SuppressedOccurrences = TypedDict("SuppressedOccurrences", {"has_more": bool, "is_backfilled": bool, "task_id": str,
+    "task_name": str, "times": list[str]})
 Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]],
     "circuit_breaker": NotRequired["CircuitBreaker | None"], "created_at": str, "deadline": NotRequired[str | None],
     "delete_after": NotRequired[str | None], "delivery": NotRequired["Delivery"], "description": NotRequired[str],
@@ -471,6 +484,7 @@ Told = TypedDict("Told", {"at": str, "error": str | None, "messages": int})
 Undecryptable = TypedDict("Undecryptable", {"kind": str, "name": str, "reason": str, "tenant": str})
 UndeliveredMessage = TypedDict("UndeliveredMessage", {"abandoned_at": str, "count": int, "destination": "Destination",
     "error": str, "event": str, "number": int, "title": str})
+Undo = TypedDict("Undo", {"notes": list[str], "parts": "list[ChangePart]", "suppressed": "list[SuppressedOccurrences]"})
 UpcomingFire = TypedDict("UpcomingFire", {"at": str, "kind": "Kind", "name": str, "task_id": str})
 UserToDisable = TypedDict("UserToDisable", {"subject": str})
 Wait = TypedDict("Wait", {"detail": str, "execution_id": str | None, "reason": str})

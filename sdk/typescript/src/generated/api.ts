@@ -549,6 +549,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/audit/scheduling-state": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the tasks, calendars, limits and workers from which `escapement apply --backtest` starts. The form is that
+         *     of the node's release, and may change with the next.
+         * @description Requires `audit.read` (granted by the role `admin`) or `audit.read-all` (granted by the role `cluster-admin`).
+         */
+        get: operations["read_scheduling_state"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/breakers": {
         parameters: {
             query?: never;
@@ -637,6 +658,67 @@ export interface paths {
          * @description Requires `calendars.manage` (granted by the role `admin`).
          */
         delete: operations["delete_calendar"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/changes": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists who changed tasks and settings, newest first, and at most 100 in a page.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["list_changes"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/changes/{change}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns a change, with the values before and after it.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["get_change"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/changes/{change}/undo": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Returns tasks and settings to their values before a change, which needs the right to change each. Tasks are reverted
+         *     atomically. The request can be repeated.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        post: operations["undo_change"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1341,6 +1423,26 @@ export interface paths {
          * @description Requires `tasks.read` (granted by the role `viewer`).
          */
         get: operations["export_execution_tests"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/executions/{id}/why": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Explains where the time of an execution or a run went: what it waited for, and who held that.
+         * @description Requires `tasks.read` (granted by the role `viewer`).
+         */
+        get: operations["explain_delay"];
         put?: never;
         post?: never;
         delete?: never;
@@ -3450,7 +3552,7 @@ export interface components {
              */
             at_least?: number | null;
             /**
-             * @description `failure_rate`, `lateness`, `duration`, `queue_time`, `running_time`, `disk_free`,
+             * @description `failure_rate`, `lateness`, `start_delay`, `duration`, `queue_time`, `running_time`, `disk_free`,
              *     `disk_full_in`, `queue_length` or `queue_age`.
              * @example failure_rate
              */
@@ -4078,6 +4180,23 @@ export interface components {
          * @enum {string}
          */
         Change: "create" | "replace" | "none";
+        /** @description What happened, or happens, to one task or setting. */
+        ChangePart: {
+            /** @description `created`, `changed`, `deleted`, `restored`, `paused` or `resumed`. */
+            action: string;
+            /** @description Its value afterwards. */
+            after?: Record<string, unknown> | null;
+            /** @description Its value before, with credentials masked. Absent if it had none, or that is unknown. */
+            before?: Record<string, unknown> | null;
+            /** @description In an undo: whether this overwrites a later change. */
+            is_overtaken?: boolean;
+            /** @description `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant` or `secret`. */
+            kind: string;
+            /** @description Its name. */
+            name: string;
+            /** @description What selects it in `of` and `only`, such as `pool/db` or `task/ID`. */
+            subject: string;
+        };
         /** @description An occurrence that is skipped or moved. */
         ChangedOccurrence: {
             /** @description The scheduled time. */
@@ -4315,6 +4434,46 @@ export interface components {
          * @enum {string}
          */
         Deed: "skip" | "move" | "restore";
+        /** @description The time of an execution from its scheduled time to its end, or until now. */
+        DelayExplanation: {
+            /** @description Its longest wait. */
+            first_cause: string | null;
+            /**
+             * Format: int64
+             * @description How long after its deadline it ended, or is still open.
+             */
+            past_deadline_ms: number | null;
+            /** @description Its periods, which add up to the whole time. For a run, they are those of its critical path. */
+            periods: components["schemas"]["DelayPeriod"][];
+            /**
+             * Format: int64
+             * @description From its scheduled time to its first attempt; null if it has not started.
+             */
+            start_delay_ms: number | null;
+            /** @description One sentence about its start and its deadline. */
+            summary: string;
+        };
+        /** @description A time in which an execution did one thing. */
+        DelayPeriod: {
+            /** @description The same as text, after its step. */
+            detail: string;
+            /**
+             * Format: int64
+             * @description How long it lasted.
+             */
+            duration_ms: number;
+            /** @description When it began. */
+            from: string;
+            /** @description Up to three executions that held what it waited for. */
+            holders: string[];
+            /** @description How long those took, and recent changes of the tasks and settings involved. */
+            notes: string[];
+            /**
+             * @description `running`, or what it waited for, such as `pool`, `limit`, `rate`, `breaker`, `hosts_busy`, `approval`, `back_off`,
+             *     `outage` or `unknown`. More may be added.
+             */
+            reason: string;
+        };
         /** @description A delivery that keeps failing. */
         Delayed: {
             /** @description The error. */
@@ -4619,6 +4778,11 @@ export interface components {
             run_id: string;
             /** @description The scheduled time. */
             scheduled_at: string;
+            /**
+             * Format: int64
+             * @description Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+             */
+            start_delay_ms?: number | null;
             /** @description When its first attempt was granted. */
             started_at: string | null;
             /** @description The status. */
@@ -4769,6 +4933,7 @@ export interface components {
              * @description The number of executions that succeeded after a retry.
              */
             saved_by_retries: number;
+            start_delay_ms?: components["schemas"]["Spread"] | null;
             /**
              * Format: double
              * @description Successes divided by successes plus permanent failures, from 0 to 1; null if there are neither.
@@ -5887,6 +6052,11 @@ export interface components {
                 run_id: string;
                 /** @description The scheduled time. */
                 scheduled_at: string;
+                /**
+                 * Format: int64
+                 * @description Milliseconds from when it was due to `started_at`. Absent for steps and backfills.
+                 */
+                start_delay_ms?: number | null;
                 /** @description When its first attempt was granted. */
                 started_at: string | null;
                 /** @description The status. */
@@ -6336,6 +6506,32 @@ export interface components {
                 /** @description The current usage. */
                 used: components["schemas"]["QuotaUse"];
             })[];
+            /** @description Pass as `cursor` to get the next page; null on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description A page of a list. */
+        List_RecordedChange: {
+            /** @description The items on this page. */
+            items: {
+                /** @description When it began. */
+                at: string;
+                /** @description Who made it. */
+                by: string;
+                /** @description The number of its parts. */
+                count: number;
+                /**
+                 * Format: int64
+                 * @description The `seq` of its first event.
+                 */
+                id: number;
+                /** @description Its parts. A list has the first 10 of each change, and their values only if it is for one task or setting. */
+                parts: components["schemas"]["ChangePart"][];
+                /**
+                 * Format: int64
+                 * @description The change that it has undone.
+                 */
+                undoes: number | null;
+            }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
         };
@@ -7439,6 +7635,27 @@ export interface components {
             /** @description The task's name. */
             task_name: string | null;
         };
+        /** @description One request that changed tasks or settings, or all requests of one `apply` or `undo`. */
+        RecordedChange: {
+            /** @description When it began. */
+            at: string;
+            /** @description Who made it. */
+            by: string;
+            /** @description The number of its parts. */
+            count: number;
+            /**
+             * Format: int64
+             * @description The `seq` of its first event.
+             */
+            id: number;
+            /** @description Its parts. A list has the first 10 of each change, and their values only if it is for one task or setting. */
+            parts: components["schemas"]["ChangePart"][];
+            /**
+             * Format: int64
+             * @description The change that it has undone.
+             */
+            undoes: number | null;
+        };
         /** @description The result of a configuration reload. */
         ReloadedConfiguration: {
             /**
@@ -7890,6 +8107,22 @@ export interface components {
              * @description The node ID. Default: the most up-to-date voter.
              */
             to?: number | null;
+        };
+        /** @description The suppressed occurrences of one task. */
+        SuppressedOccurrences: {
+            /** @description Whether there are more. Repeat the request to get them. */
+            has_more: boolean;
+            /** @description Whether this request has started a backfill of them. */
+            is_backfilled: boolean;
+            /**
+             * Format: uuid
+             * @description The task.
+             */
+            task_id: string;
+            /** @description Its name. */
+            task_name: string;
+            /** @description Their scheduled times, up to 10,000. */
+            times: string[];
         };
         /**
          * @description The syntax of a cron expression.
@@ -8690,6 +8923,15 @@ export interface components {
             number: number;
             /** @description Its title. */
             title: string;
+        };
+        /** @description What an undo did, or would do. */
+        Undo: {
+            /** @description What cannot be brought back. */
+            notes: string[];
+            /** @description What is reverted; nothing if the change has been undone already. */
+            parts: components["schemas"]["ChangePart"][];
+            /** @description The occurrences that did not run because of the change, and have not run since. */
+            suppressed: components["schemas"]["SuppressedOccurrences"][];
         };
         /** @description An upcoming fire. */
         UpcomingFire: {
@@ -10177,6 +10419,50 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    read_scheduling_state: {
+        parameters: {
+            query?: {
+                /** @description The start of the replay (default: now) */
+                from?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The state */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": number[];
+                };
+            };
+            /** @description The tenant has no events */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The tenant has too many tasks */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_breakers: {
         parameters: {
             query?: {
@@ -10448,6 +10734,132 @@ export interface operations {
             };
             /** @description Tasks reference the calendar */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    list_changes: {
+        parameters: {
+            query?: {
+                /** @description Only this task or setting, such as `pool/db` or `task/ID` */
+                of?: string;
+                /** @description Page size, 1 to 1000 (default 100) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of results */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List_RecordedChange"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_change: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The change's id */
+                change: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The change */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RecordedChange"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    undo_change: {
+        parameters: {
+            query?: {
+                /** @description Change nothing */
+                dry_run?: boolean;
+                /** @description Overwrite later changes */
+                force?: boolean;
+                /** @description Run the occurrences that the change has suppressed */
+                backfill?: boolean;
+                /** @description Only this part, such as `pool/db` */
+                only?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The change's id */
+                change: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description What was reverted */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Undo"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A part has changed again since */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description An earlier value is no longer valid */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -11926,6 +12338,42 @@ export interface operations {
                 };
                 content: {
                     "application/xml": string;
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    explain_delay: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path: {
+                /** @description The execution's id */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The explanation */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DelayExplanation"];
                 };
             };
             /** @description Not found */

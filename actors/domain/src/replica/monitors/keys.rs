@@ -39,6 +39,14 @@ impl PingKeys {
         self.by_owner.get(&(tenant, task)).map(|(generation, _)| *generation)
     }
 
+    pub(in crate::replica) fn of_task(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+    ) -> Option<&(u32, Vec<KeyDigest>)> {
+        self.by_owner.get(&(tenant, Some(task)))
+    }
+
     pub(super) fn issue(
         &mut self,
         tenant: TenantId,

@@ -17,7 +17,9 @@ use super::Replica;
 use crate::event::Event;
 use crate::execution::state::{Execution, Status};
 use crate::identifier::{TaskId, TenantId};
-use crate::monitor::{self, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorTimer, PingKind};
+use crate::monitor::{
+    self, KeyDigest, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorTimer, PingKind,
+};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::task::plan::Timetable;
@@ -113,6 +115,16 @@ impl Monitors {
             self.take(tenant, task);
             self.unmigrated.remove(&(tenant, task));
         }
+    }
+
+    pub(super) fn restore_keys(
+        &mut self,
+        tenant: TenantId,
+        task: TaskId,
+        generation: u32,
+        digests: &[KeyDigest],
+    ) {
+        self.keys.issue(tenant, Some(task), generation, digests);
     }
 
     pub(super) fn set_back(&mut self, to: Timestamp, by: Span) {

@@ -175,6 +175,15 @@ impl QueueClass {
         sub_queues.map(|(_, waiting)| waiting.turns.len() + waiting.parked.len()).sum()
     }
 
+    /// The first execution of each sub-queue, except those that their key holds back.
+    pub(super) fn first_of_each(&self) -> impl Iterator<Item = ExecutionId> {
+        self.sub_queues.values().filter_map(|waiting| waiting.turns.values().next().copied())
+    }
+
+    pub(super) fn parked(&self, sub_queue: &SubQueue, turn: u64) -> Option<ExecutionId> {
+        self.sub_queues.get(sub_queue)?.parked.get(&turn).copied()
+    }
+
     /// All of its executions, unordered.
     pub(super) fn all(&self) -> impl Iterator<Item = (u64, ExecutionId)> {
         self.sub_queues

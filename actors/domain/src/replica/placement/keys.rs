@@ -15,7 +15,7 @@ use super::classes::{QueueClassKey, SubQueue};
 use super::tenant_queue::{TenantQueue, count};
 use super::waits::WaitsFor;
 use crate::execution::state::Execution;
-use crate::identifier::TaskId;
+use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::{self, Bug};
 use crate::rate::Rate;
 use crate::record::Hash;
@@ -29,12 +29,16 @@ impl Key {
     /// The key of an execution and its limits; `None` if its definition has no `per_key`.
     pub(super) fn of(execution: &Execution) -> Option<(Self, &Arc<PerKey>)> {
         let limits = execution.rules.claims.as_ref()?.per_key.as_ref()?;
+        Some((Self::new(execution.task, limits, execution.parameters())?, limits))
+    }
+
+    pub(super) fn new(task: TaskId, limits: &PerKey, parameters: Option<&str>) -> Option<Self> {
         let values: BTreeMap<String, &RawValue> =
-            execution.parameters().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+            parameters.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let json = values.get(&limits.parameter).map_or("null", |value| value.get());
         let text: Option<String> = serde_json::from_str(json).ok();
         let digest = Hash::of(text.as_deref().unwrap_or(json).as_bytes());
-        Some((Self(execution.task, *digest.0.first_chunk()?), limits))
+        Some(Self(task, *digest.0.first_chunk()?))
     }
 }
 
@@ -97,6 +101,14 @@ impl TenantQueue {
         let by = if by < 0 && planted::has(Bug::FreedKey) { i32::MIN } else { by };
         count(&mut self.keys.running, &key, by);
         self.recheck_key(key, None);
+    }
+
+    /// The first execution of each key that its limits hold back, among so many keys.
+    pub(super) fn first_of_keys(&self, count: usize) -> impl Iterator<Item = ExecutionId> {
+        let queues = self.keys.queued.values().take(count).flatten().filter(|queue| queue.unparked.is_none());
+        queues.filter_map(|queue| {
+            self.classes.get(&queue.place.0)?.parked(&queue.place.1, *queue.turns.first()?)
+        })
     }
 
     /// The limit that keeps a key from starting another attempt.

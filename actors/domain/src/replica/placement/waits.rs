@@ -1,6 +1,8 @@
-//! Why a queued execution is waiting, for display.
+//! Why a queued execution is waiting.
 
 use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use super::keys::Key;
 use super::limits::{ConcurrencyLimit, LimitState};
@@ -9,8 +11,8 @@ use crate::execution::state::{Execution, Stage};
 use crate::rate::Rate;
 use crate::timestamp::Timestamp;
 
-/// The reason why an open execution is waiting.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The reason why an open execution is waiting. It is stored in events.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitsFor {
     /// An earlier execution of its task to end.
     Predecessor,

@@ -124,3 +124,21 @@ fn no_older_format_holds_the_command() {
     let bytes = command.encode();
     assert_eq!((bytes[0], Command::decode(&bytes).map(|read| read.encode())), (14, Ok(bytes.clone())));
 }
+
+#[test]
+fn a_restored_task_continues_its_versions_and_run_numbers() {
+    let mut world = world(None);
+    let task = world.create(1, &manual(), None);
+    world.client(Request::RunTask { task }).expect("it runs");
+    let saved = world.replica.saved(world.task(task).tenant, &crate::change::Subject::Task(task));
+    let lineage = saved.as_ref().and_then(|saved| saved.task()).expect("a task").lineage.clone();
+    let restore =
+        || vec![TaskChange::Restore(new_task(1, &manual(), None), Box::new(lineage.clone()), Since)];
+    change(&mut world, restore()).expect_err("it still exists");
+    change(&mut world, vec![delete(1)]).expect("deleted");
+    assert!(matches!(change(&mut world, restore()), Err(Rejection::WrongStatus { .. })));
+    world.report(world.only_open().id, AttemptOutcome::Cancelled).expect("stopped");
+    change(&mut world, restore()).expect("restored");
+    world.client(Request::RunTask { task }).expect("it runs");
+    assert_eq!((world.task(task).version, world.task(task).activity.last_number), (2, 2));
+}

@@ -19,7 +19,7 @@ use escapement_service::read_models::EventQuery;
 use escapement_service::schedules::fires::FiresQuery;
 
 use crate::cursor::Listing;
-use crate::openapi::parameters::Paging;
+use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::Call;
 
@@ -152,6 +152,27 @@ pub(crate) async fn blocks(call: Call) -> Result<HttpResponse, Problem> {
         "stored events",
     );
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(frame_blocks(&blocks)))
+}
+
+/// Returns the tasks, calendars, limits and workers from which `escapement apply --backtest` starts. The form is that
+/// of the node's release, and may change with the next.
+#[utoipa::path(
+    get, path = "/api/audit/scheduling-state", operation_id = "read_scheduling_state", tag = "audit",
+    params(("from" = Option<String>, Query, description = "The start of the replay (default: now)"), ReadConsistency),
+    responses(
+        (status = 200, description = "The state", body = Vec<u8>, content_type = "application/octet-stream"),
+        (status = 404, description = "The tenant has no events"),
+        (status = 409, description = "The tenant has too many tasks"),
+    )
+)]
+pub(crate) async fn scheduling_state(call: Call) -> Result<HttpResponse, Problem> {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    let from = parameters.instant("from").unwrap_or_else(|| call.service.now());
+    parameters.finish()?;
+    let state = call.service.audit_service().scheduling_state(&caller, from).await?;
+    let bytes = call.service.compute(&caller, move || state.encode()).await;
+    Ok(HttpResponse::Ok().content_type("application/octet-stream").body(bytes))
 }
 
 /// Returns one piece of the compaction snapshot: the state that the pruned events produced. A replay starts

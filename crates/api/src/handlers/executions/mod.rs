@@ -15,6 +15,7 @@ use escapement_domain::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::causes::FailureCause;
+use escapement_responses::delays::DelayExplanation;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
 use escapement_service::executions::ending::WAIT_MAX;
 use escapement_service::executions::service::{LogQuery, OpenExecutionState};
@@ -106,6 +107,20 @@ pub(crate) async fn causes(call: Call) -> HandlerResult {
     let causes = call.service.execution_service().failure_causes(&caller, call.execution()?).await?;
     let items: Vec<FailureCause> = causes.into_iter().map(FailureCause::from).collect();
     Ok(HttpResponse::Ok().json(List { items, next_cursor: None }))
+}
+
+/// Explains where the time of an execution or a run went: what it waited for, and who held that.
+#[utoipa::path(
+    get, path = "/api/executions/{id}/why", operation_id = "explain_delay", tag = "executions",
+    params(ExecutionInPath, ReadConsistency),
+    responses((status = 200, description = "The explanation", body = DelayExplanation), (status = 404, description = "Not found"))
+)]
+pub(crate) async fn why(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    let explained = call.service.delay_service().explain_delay(&caller, call.execution()?).await?;
+    Ok(HttpResponse::Ok().json(DelayExplanation::from(explained)))
 }
 
 /// Reads the filters of an execution list, and returns the query and the list's cursor codec.

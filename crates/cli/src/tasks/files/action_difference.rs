@@ -7,6 +7,18 @@ use serde_json::{Value, json};
 
 const HIDDEN: &str = "***";
 
+/// The changed lines of a whole task or setting.
+pub(crate) fn definition_difference(before: &Value, after: &Value) -> Vec<String> {
+    let without_action = |definition: &Value| {
+        let mut fields = definition.as_object().cloned().unwrap_or_default();
+        fields.retain(|name, value| name != "action" && !value.is_null());
+        fields.into()
+    };
+    let mut lines = yaml::difference(&without_action(before), &without_action(after));
+    lines.extend(action_difference(&before["action"], &after["action"]));
+    lines
+}
+
 /// The changed lines.
 pub(crate) fn action_difference(before: &Value, after: &Value) -> Vec<String> {
     let minimal = |action: Value| {

@@ -15,8 +15,10 @@ use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
+use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_documents::tasks::SKIPPED_STEP_WARNING;
+use escapement_domain::change::GROUP_PREFIX;
 use escapement_domain::identifier::TaskId;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::Task;
@@ -26,6 +28,7 @@ use serde_json::{Value, json};
 use super::apply_order::sort_by_dependency;
 use super::apply_report::{note_kept_pauses, note_unchecked, print_changes, warn_of_blind_approvals};
 use super::apply_settings::{FieldChange, SettingsPlan};
+use super::backtest::BacktestOptions;
 use super::export_portability::{
     depends_on_cluster, fit_to_cluster, predecessors, rename_predecessors, with_other_tasks,
     without_other_tasks,
@@ -46,6 +49,7 @@ const EXAMPLES: &str = "Examples:
   escapement export --label team=qa > tasks.yaml
   escapement apply -f tasks.yaml --prune team=qa
   escapement apply -f cluster.yaml --dry-run --check     exit with 1 if the cluster differs
+  escapement apply -f tasks.yaml --backtest 30d          what the change would have done to the last 30 days
 
 A file holds tasks in the API's format. Several tasks can be YAML documents, a list, or a list under `tasks`:
   name: nightly
@@ -71,6 +75,8 @@ pub(crate) struct ApplyCommand {
     /// With --dry-run, exit with 1 if anything would change
     #[arg(long, requires = "dry_run")]
     check: bool,
+    #[command(flatten)]
+    backtest: BacktestOptions,
 }
 
 #[derive(Debug, Args)]
@@ -144,6 +150,12 @@ impl ApplyCommand {
         if input.tasks.is_empty() && input.settings.is_empty() {
             note("note: the input contains no tasks and no settings");
         }
+        if self.backtest.backtest.is_some() {
+            return self
+                .backtest
+                .run(&input, self.options.prune.as_deref(), prune_settings, client, screen)
+                .await;
+        }
         let outcome = apply_all(input, &self.options, prune_settings, client, screen).await;
         if self.check && outcome.is_err() {
             note("the check did not finish: it is unknown whether the cluster matches the files");
@@ -193,6 +205,7 @@ async fn apply_all(
     client: &Client,
     screen: &mut Screen<'_>,
 ) -> Result<usize, Failure> {
+    let client = &client.correlated(format!("{GROUP_PREFIX}{}", system::fresh_id()));
     let mut known = TaskIdCache { client, ids: BTreeMap::new() };
     let plan = plan_all(input, options, prunes_settings, &mut known).await?;
     let Plan { tasks, deleted_tasks, settings } = &plan;

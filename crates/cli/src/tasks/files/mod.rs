@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub(crate) mod apply_order;
 pub(crate) mod apply_report;
 pub(crate) mod apply_settings;
+mod backtest;
 pub(crate) mod export;
 pub(crate) mod export_portability;
 pub(crate) mod manifest;

@@ -9,14 +9,14 @@ use std::fmt;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_domain::limits::CAPACITY_MAX;
-use escapement_domain::words::Words as _;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::access::grants::{grant_name, wanted_grant};
-use escapement_service::alerts::input::{AlertLimit, alert, alert_name};
+use escapement_service::alerts::input::{alert, alert_name};
+use escapement_service::changes::{alert_json, notification_json};
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
-use escapement_service::notifications::input::{Escalation, TaskScope, notification, notification_name};
+use escapement_service::notifications::input::{notification, notification_name};
 use escapement_service::schedules::calendar_input::{CalendarDefinition, calendar, calendar_name};
 use serde_json::{Map, Value, json};
 
@@ -237,37 +237,12 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
         SettingKind::Limit => {
             json!(json::read::document(node, gate_input::LimitCapacity::read)?)
         }
-        SettingKind::Notification => {
-            let input = notification(node)?;
-            let mut rule = input.rule;
-            rule.events.sort();
-            json!({
-                "events": rule.events,
-                "tasks": TaskScope::from(rule.tasks),
-                "after_failures": rule.after_failures,
-                "remind_every": rule.remind_every.to_string(),
-                "late_after": rule.late_after.to_string(),
-                "calendars": rule.calendars,
-                "channel": input.ways.channel,
-                "escalate": input.ways.escalate.into_iter().map(Escalation::from).collect::<Vec<_>>(),
-            })
-        }
+        SettingKind::Notification => notification_json(notification(node)?),
         SettingKind::Hook => json!(hook(node)?),
         SettingKind::Grant => {
             let grant = wanted_grant(node)?;
             json!({ "subject": grant.subject, "role": grant.role, "labels": grant.labels })
         }
-        SettingKind::Alert => {
-            let rule = alert(node)?;
-            json!({
-                "figure": rule.figure.word(),
-                "limit": rule.limit.map(|value| AlertLimit { figure: rule.figure, value }.to_json()),
-                "spreads": rule.spreads,
-                "over": rule.over.to_string(),
-                "at_least": rule.at_least,
-                "tasks": TaskScope::from(rule.tasks),
-                "queue": rule.queue,
-            })
-        }
+        SettingKind::Alert => alert_json(alert(node)?),
     })
 }

@@ -62,7 +62,8 @@ fn blockers(candidates: &[Candidate<'_>]) -> BTreeMap<ExecutionId, Blocker> {
             let (sum, holders) = held.get(&demand.resource)?;
             let is_reserved = candidate.holds.iter().any(|own| own.resource == demand.resource);
             let needed = sum + if is_reserved { 0 } else { u64::from(demand.amount) };
-            let holder = holders.iter().find(|holder| **holder != candidate.open.id)?;
+            // The newest, so that the cycle has the run that has done the least.
+            let holder = holders.iter().rev().find(|holder| **holder != candidate.open.id)?;
             (needed > u64::from(demand.capacity)).then(|| (*holder, Some(demand.resource.clone())))
         });
         blockers.extend(blocker.map(|blocker| (candidate.open.id, blocker)));

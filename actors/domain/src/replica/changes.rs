@@ -1,0 +1,111 @@
+//! Records the value that a change replaces, and restores deleted tasks.
+//!
+//! Invariant: a restored task continues the versions, the run numbers and the event stream of the deleted one.
+
+use std::collections::BTreeSet;
+
+use super::Replica;
+use super::apply::ApplyContext;
+use crate::change::{ChangeEvent, FORMAT, Lineage, Saved, SavedTask, Subject};
+use crate::codec::Since;
+use crate::command::NewTask;
+use crate::event::Event;
+use crate::identifier::{TaskId, TenantId};
+use crate::response::Rejection;
+use crate::task::state::Task;
+
+impl Replica {
+    /// The current value of a task or setting.
+    #[must_use]
+    pub fn saved(&self, tenant: TenantId, subject: &Subject) -> Option<Saved> {
+        Some(match subject {
+            Subject::Calendar(name) => Saved::Calendar(self.calendars.get(tenant, name)?.calendar.clone()),
+            Subject::Limit(limit) => {
+                self.queue.limit(tenant, limit).map(|it| Saved::Limit(it.capacity, it.rate()))?
+            }
+            Subject::Notification(name) => self
+                .notifications
+                .get(tenant, name)
+                .map(|it| Saved::Notification(it.rule.clone(), it.channel.clone()))?,
+            Subject::Alert(name) => Saved::Alert(self.alerts.get(tenant, name)?.rule.clone()),
+            Subject::Hook(name) => self
+                .hooks
+                .get(tenant, name)
+                .map(|it| Saved::Hook(Box::new(it.hook.clone()), it.credentials.clone()))?,
+            Subject::Grant(name) => Saved::Grant(
+                self.security.grants_of(tenant).find(|(other, _)| *other == name)?.1.grant.clone(),
+            ),
+            Subject::Secret(_) => return None,
+            Subject::Task(task) => Saved::Task(Box::new(self.saved_task(self.task(tenant, *task)?))),
+        })
+    }
+
+    fn saved_task(&self, task: &Task) -> SavedTask {
+        let lineage = Lineage {
+            owner: task.owner.clone(),
+            created_at: task.created_at,
+            version: task.version,
+            runs: task.runs,
+            last_number: task.activity.last_number,
+            stream: task.stream,
+            tests: task.activity.tests.clone(),
+            ping_keys: self.monitors.keys().of_task(task.tenant, task.id).cloned(),
+        };
+        let timers = self.pending_timers(task.tenant, task.id).map_or(0, |pending| pending.count() as u64);
+        SavedTask { definition: task.definition.clone(), is_paused: task.paused.is_some(), timers, lineage }
+    }
+
+    pub(super) fn evolve_change(&mut self, tenant: TenantId, event: &ChangeEvent) {
+        let ChangeEvent::Restored(id, lineage) = event else { return };
+        let Some(task) = self.index.get(tenant, *id).and_then(|slot| self.tasks.get_mut(slot)) else {
+            return;
+        };
+        (task.created_at, task.version, task.runs) = (lineage.created_at, lineage.version, lineage.runs);
+        task.activity.change(|activity| {
+            activity.last_number = lineage.last_number;
+            activity.tests.clone_from(&lineage.tests);
+        });
+        if let Some((generation, digests)) = &lineage.ping_keys {
+            self.monitors.restore_keys(tenant, *id, *generation, digests);
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records the value that a client's event is about to replace or delete.
+    pub(super) fn record_previous_value(&mut self, tenant: TenantId, event: &Event) {
+        if self.client.is_some()
+            && self.replica.format >= FORMAT
+            && !matches!(event, Event::TaskCreated { .. })
+            && let Some((subject, _)) = Subject::set_by(event)
+            && let Some(before) = self.replica.saved(tenant, &subject)
+        {
+            self.record(tenant, Event::Change(Box::new(ChangeEvent::Replaced(subject, before)), Since));
+        }
+    }
+
+    /// Rejects the restoration of tasks whose executions are still being stopped. Those would count as the new task's.
+    pub(super) fn check_ended(&self, restored: &BTreeSet<TaskId>) -> Result<(), Rejection> {
+        if restored.is_empty() {
+            return Ok(());
+        }
+        let mut open = self.replica.executions.values().filter(|open| open.tenant == self.tenant);
+        open.find(|open| restored.contains(&open.task))
+            .map_or(Ok(()), |open| Err(Rejection::WrongStatus { status: open.status() }))
+    }
+
+    /// Creates a deleted task again, as its next version. It may have finished.
+    pub(super) fn restore_task(&mut self, new: &NewTask, lineage: &Lineage) -> Result<TaskId, Rejection> {
+        let tenant = self.tenant;
+        self.check_references(tenant, new.task, &new.rules)?;
+        self.resumed_stream = Some(lineage.stream);
+        let created = self.create_validated(tenant, &lineage.owner, new);
+        self.resumed_stream = None;
+        let task = created?;
+        self.record(tenant, Event::Change(Box::new(ChangeEvent::Restored(task, lineage.clone())), Since));
+        let (rules, definition) = (new.rules.clone(), new.definition.clone());
+        let (slot, version) = (self.own_task(task)?.slot, lineage.version.saturating_add(1));
+        self.record(tenant, Event::TaskUpdated { slot, task, version, rules, definition, next: new.next });
+        Ok(task)
+    }
+}

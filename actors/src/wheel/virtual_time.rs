@@ -1,0 +1,167 @@
+//! A state machine and the leader's wheel in virtual time, without actors or a log.
+//!
+//! It proposes what the [wheel](super) would. Does not contain: workers, which the caller plays.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use escapement_domain::agent::AgentRequest;
+use escapement_domain::agent::instance::{InstanceRequest, STALLS_PER_COMMAND_MAX};
+use escapement_domain::codec::Since;
+use escapement_domain::command::{Command, Origin, Request};
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK};
+use escapement_domain::record::Record;
+use escapement_domain::replica::Replica;
+use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::timestamp::{Span, Timestamp};
+
+use super::expiries::Expiries;
+use super::pauses::Pauses;
+use super::planning::Batch;
+use super::timers::Timers;
+use super::timetables::Timetables;
+use super::upkeep::Upkeep;
+use crate::task::overdue;
+
+/// The delay before work is proposed again that has changed nothing.
+const RETRY_DELAY: Span = Span::seconds(1);
+
+/// See the [module](self).
+#[non_exhaustive]
+pub struct VirtualLeader {
+    /// The records that the caller has not taken yet.
+    pub records: Vec<Record>,
+    replica: Replica,
+    now: Timestamp,
+    index: u64,
+    timers: Timers,
+    timetables: Timetables,
+    upkeep: Upkeep,
+    next_window_tick: Timestamp,
+}
+
+impl std::fmt::Debug for VirtualLeader {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("VirtualLeader").field("now", &self.now).finish_non_exhaustive()
+    }
+}
+
+impl VirtualLeader {
+    /// An empty cluster.
+    #[must_use]
+    pub fn new(now: Timestamp) -> Self {
+        let replica = Replica::default();
+        // The monotonic clock stands still, which turns off the sweeps that only report.
+        let upkeep = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
+        let (timers, timetables) = (Timers::new(now), Timetables::default());
+        Self {
+            records: Vec::new(),
+            replica,
+            now,
+            index: 0,
+            timers,
+            timetables,
+            upkeep,
+            next_window_tick: now,
+        }
+    }
+
+    /// The state.
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// The virtual time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// Applies a command now.
+    ///
+    /// # Errors
+    /// Its rejection.
+    pub fn apply(&mut self, origin: Origin, request: Request) -> Result<Accepted, Rejection> {
+        self.index += 1;
+        let (command, mut records) = (Command { stamp: self.now.into(), origin, request }, Vec::new());
+        let response = self.replica.apply(self.index, &command, &mut records);
+        self.upkeep.follow(&mut self.timers, &records, &self.replica);
+        self.records.append(&mut records);
+        response.outcome
+    }
+
+    /// Returns whether the request had an effect.
+    fn propose(&mut self, request: Request) -> bool {
+        let before = self.records.len();
+        self.apply(Origin::Scheduler, request).is_ok() && self.records.len() > before
+    }
+
+    /// Settles the overdue occurrences of a task, as the leader does before it changes one.
+    pub fn settle(&mut self, tenant: TenantId, task: TaskId) {
+        while let Some(request) =
+            self.replica.task(tenant, task).and_then(|it| overdue(it, &self.replica, self.now))
+            && self.propose(request)
+        {}
+    }
+
+    /// The next time at which something may be due.
+    #[must_use]
+    pub fn next(&self) -> Option<Timestamp> {
+        let upkeep = self
+            .upkeep
+            .next(&self.replica)
+            .map(|at| if at > self.now { at } else { self.now.plus(RETRY_DELAY) });
+        self.timers.next_deadline().map(|at| at.max(self.now.plus(Span(1)))).into_iter().chain(upkeep).min()
+    }
+
+    /// Moves the time forward, and proposes what is due by then.
+    pub fn advance(&mut self, now: Timestamp) {
+        self.now = self.now.max(now);
+        if self.now >= self.next_window_tick && self.replica.window().oldest().is_some() {
+            self.next_window_tick = self.now.plus(WINDOW_TICK);
+            let (commands, keys) = (self.now.minus(COMMAND_WINDOW), self.now.minus(IDEMPOTENCY_WINDOW));
+            self.propose(Request::AdvanceWindow { commands, keys });
+        }
+        while self.fire() | self.end_waits() | self.keep_up() {}
+    }
+
+    /// Breaks deadlocks. Returns whether there was one.
+    pub fn end_stalls(&mut self) -> bool {
+        let runs: Vec<_> = self.replica.stalled_runs(self.now).take(STALLS_PER_COMMAND_MAX).collect();
+        !runs.is_empty()
+            && self.propose(Request::Agent(
+                AgentRequest::Instance(InstanceRequest::EndStalls(runs), Since),
+                Since,
+            ))
+    }
+
+    fn fire(&mut self) -> bool {
+        let (mut batch, mut taken) = (Batch::default(), VecDeque::new());
+        let has_more = self.timers.take_tasks(self.now, batch.remaining_capacity(), &mut taken);
+        let mut planned = 0;
+        while let Some(slot) = taken.get(planned).filter(|_| batch.remaining_capacity() > 0) {
+            batch.plan(*slot, &self.replica, &mut self.timetables, self.now);
+            planned += 1;
+        }
+        let has_moved = !batch.moved.is_empty() && self.propose(Request::FireMoved(batch.moved));
+        let has_fired = !batch.items.is_empty() && self.propose(Request::Fire(batch.items));
+        let earliest = if has_moved || has_fired { self.now } else { self.now.plus(RETRY_DELAY) };
+        taken.into_iter().for_each(|slot| self.timers.release(slot, &self.replica, earliest));
+        has_more || has_moved || has_fired
+    }
+
+    fn end_waits(&mut self) -> bool {
+        let waits = self.timers.take_waits(self.now, WAITS_PER_COMMAND_MAX, &self.replica);
+        let has_ended = !waits.is_empty() && self.propose(Request::WaitsOver(waits.clone()));
+        self.timers.release_waits(&waits, &self.replica, self.now.plus(RETRY_DELAY));
+        has_ended
+    }
+
+    fn keep_up(&mut self) -> bool {
+        self.upkeep
+            .wanted(&self.replica, self.now, Duration::ZERO)
+            .is_some_and(|request| self.propose(request))
+    }
+}

@@ -1,0 +1,351 @@
+//! The loop of a backtest: it feeds the recorded inputs to a leader in virtual time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_actors::wheel::VirtualLeader;
+use escapement_domain::agent::{AgentReport, AgentRequest, JoinToken};
+use escapement_domain::change::{Saved, Subject};
+use escapement_domain::codec::{self, Since};
+use escapement_domain::command::{Client, NewTask, Origin, Programs, Request, WorkerCapabilities};
+use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_domain::limits::CAPACITY_MAX;
+use escapement_domain::record::Hash;
+use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::task::plan::Timetable;
+use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::trigger::Trigger;
+use escapement_domain::timestamp::{Span, Timestamp};
+
+use super::outcomes::Outcomes;
+use super::recording::{Input, Recording};
+use super::workers::Workers;
+use super::{Proposal, Proposed};
+
+/// The one node, which has the slots of all.
+pub(super) const NODE: (NodeId, Incarnation) = (NodeId(1), Incarnation(1));
+/// The first tenant of a new cluster.
+pub(super) const TENANT: TenantId = TenantId(1);
+/// How often the leader looks for deadlocks.
+const STALL_CHECK_INTERVAL: Span = Span::seconds(1);
+
+/// A leader, and the client that sends it requests.
+#[derive(Debug)]
+pub(super) struct Cluster {
+    pub(super) leader: VirtualLeader,
+    commands: u128,
+}
+
+impl Cluster {
+    pub(super) fn request(
+        &mut self,
+        command: Option<CommandId>,
+        subject: &str,
+        request: Request,
+    ) -> Result<Accepted, Rejection> {
+        // An id takes only the high bits.
+        self.commands += 1 << 48;
+        let now = self.leader.now();
+        let command = command
+            .unwrap_or_else(|| CommandId::from_parts(u64::try_from(now.0).unwrap_or(0), self.commands));
+        let client = Client {
+            command,
+            issued_at: now,
+            idempotency: None,
+            tenant: "tenant".into(),
+            subject: subject.into(),
+            correlation_id: Arc::default(),
+        };
+        self.leader.apply(Origin::Client(client), request)
+    }
+
+    pub(super) fn submit(&mut self, request: Request) -> Result<Accepted, Rejection> {
+        self.request(None, "user", request)
+    }
+}
+
+/// One replay and its results.
+#[derive(Debug)]
+pub(super) struct Replay<'a> {
+    recording: &'a Recording,
+    proposal: &'a Proposal,
+    cluster: Cluster,
+    pub(super) workers: Workers<'a>,
+    pub(super) outcomes: Outcomes,
+    pub(super) names: BTreeMap<TaskId, String>,
+    /// The capacity of each pool at the end.
+    pub(super) pools: BTreeMap<Arc<str>, u32>,
+    /// The tasks and settings that the state machine has refused, with the reasons.
+    pub(super) refused: BTreeSet<String>,
+}
+
+fn any_work() -> WorkerCapabilities {
+    WorkerCapabilities { http: true, builtin: true, programs: Programs::Any, images: vec!["*".into()] }
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn run(recording: &'a Recording, proposal: &'a Proposal, assumed: Span) -> Self {
+        let cluster = Cluster { leader: VirtualLeader::new(recording.from), commands: 0 };
+        let workers = Workers::new(recording, assumed);
+        let mut replay = Self {
+            recording,
+            proposal,
+            cluster,
+            workers,
+            outcomes: Outcomes::default(),
+            names: BTreeMap::new(),
+            pools: BTreeMap::new(),
+            refused: BTreeSet::new(),
+        };
+        replay.add_workers();
+        replay.add_initial_values();
+        let (mut inputs, end) = (recording.inputs.iter().peekable(), recording.state.at);
+        let mut checked_at = recording.from;
+        loop {
+            replay.follow();
+            let times =
+                [inputs.peek().map(|(at, _)| *at), replay.workers.next(), replay.cluster.leader.next()];
+            let next = times.into_iter().flatten().min().unwrap_or(Timestamp::MAX);
+            let now = replay.cluster.leader.now();
+            // A deadlock is broken before more than a second passes.
+            if next.since(checked_at) > STALL_CHECK_INTERVAL && now < end {
+                checked_at = now;
+                if replay.cluster.leader.end_stalls() {
+                    continue;
+                }
+            }
+            if next > end {
+                break;
+            }
+            replay.cluster.leader.advance(next);
+            replay.follow();
+            replay.workers.finish_due(&mut replay.cluster);
+            while let Some((_, input)) = inputs.next_if(|(at, _)| *at <= next) {
+                replay.take(input);
+            }
+        }
+        let replica = replay.cluster.leader.replica();
+        replay.outcomes.close(end, |id| Some(replica.execution(id)?.task));
+        replay.workers.close(end);
+        let pools = replica.queue().limits(TENANT).filter_map(|(limit, it)| {
+            if let ConcurrencyLimit::Pool(name) = limit { Some((name.clone(), it.capacity)) } else { None }
+        });
+        replay.pools = pools.collect();
+        replay
+    }
+
+    /// Reads the new records, and lets the workers react until nothing more follows at this time.
+    fn follow(&mut self) {
+        loop {
+            for record in std::mem::take(&mut self.cluster.leader.records) {
+                self.outcomes.take(&record);
+                self.workers.take(&record, self.cluster.leader.replica());
+            }
+            if !self.workers.lease(&mut self.cluster) && !self.cluster.leader.replica().left_over() {
+                return;
+            }
+            let now = self.cluster.leader.now();
+            self.cluster.leader.advance(now);
+            if self.cluster.leader.records.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn add_workers(&mut self) {
+        let (state, (node, incarnation)) = (&self.recording.state, NODE);
+        let leader = &mut self.cluster.leader;
+        let _ =
+            leader.apply(Origin::Scheduler, Request::AdoptFormat { version: codec::VERSION, since: Since });
+        let _ = leader.apply(
+            Origin::Scheduler,
+            Request::JoinWorker { node, incarnation, slots: state.node_slots.max(1), offers: any_work() },
+        );
+        for (name, labels, report) in &state.hosts {
+            let digest = Hash::of(name.as_bytes());
+            let token = JoinToken {
+                names: [].into(),
+                digest,
+                labels: labels.clone(),
+                expires_at: Timestamp::MAX,
+                uses: 1,
+            };
+            let report = AgentReport { offers: any_work(), ..report.clone() };
+            let requests = [
+                AgentRequest::CreateToken { id: name.clone(), token },
+                AgentRequest::Join { id: name.clone(), name: name.clone(), key: digest, report },
+            ];
+            if let Some(rejection) = requests
+                .into_iter()
+                .find_map(|request| self.cluster.submit(Request::Agent(request, Since)).err())
+            {
+                self.refused.insert(format!("host `{name}`: {rejection}"));
+            }
+        }
+    }
+
+    fn add_initial_values(&mut self) {
+        let Recording { state, initial, .. } = self.recording;
+        let subjects: BTreeSet<&Subject> =
+            state.values.keys().chain(initial.keys()).chain(self.proposal.keys()).collect();
+        let value = |subject| initial.get(subject).map_or(state.values.get(subject), Option::as_ref);
+        let (mut tasks, settings): (Vec<&Subject>, Vec<_>) =
+            subjects.into_iter().partition(|it| matches!(it, Subject::Task(_)));
+        // A task may have a larger share than its pool has by now, which only an existing task may.
+        for subject in &settings {
+            if let Subject::Limit(gate @ ConcurrencyLimit::Pool(_)) = subject {
+                let _ = self.cluster.submit(Request::PutGate { gate: gate.clone(), capacity: CAPACITY_MAX });
+            } else {
+                self.set_or_note(subject, value(*subject));
+            }
+        }
+        // A task that is recorded as created later is created then.
+        tasks.retain(|subject| {
+            value(*subject).is_some()
+                || !state.values.contains_key(*subject) && self.proposal.contains_key(*subject)
+        });
+        // Each round creates the tasks whose predecessors exist.
+        let mut count = usize::MAX;
+        while std::mem::replace(&mut count, tasks.len()) > tasks.len() {
+            tasks.retain(|subject| self.set(subject, value(*subject)).is_err());
+        }
+        tasks.into_iter().chain(settings).for_each(|subject| self.set_or_note(subject, value(subject)));
+    }
+
+    fn take(&mut self, input: &Input) {
+        match input {
+            // The proposal applies from the creation of a task on.
+            Input::Set(subject, value) if self.proposal.contains_key(subject) => {
+                let is_missing = matches!(subject, Subject::Task(id) if self.cluster.leader.replica().task(TENANT, *id).is_none());
+                if is_missing && value.is_some() {
+                    self.set_or_note(subject, value.as_ref());
+                }
+            }
+            Input::Set(subject, value) => self.set_or_note(subject, value.as_ref()),
+            Input::Request(command, request) => {
+                if let Request::PauseTask { task, .. } | Request::ResumeTask { task } = **request {
+                    if matches!(self.proposal.get(&Subject::Task(task)), Some(Proposed::Task(_, Some(_)))) {
+                        return;
+                    }
+                    if matches!(**request, Request::PauseTask { .. }) {
+                        self.cluster.leader.settle(TENANT, task);
+                    }
+                }
+                // The proposal may have deleted the task, and then its starts disappear.
+                let _ = self.cluster.request(*command, "user", (**request).clone());
+            }
+        }
+    }
+
+    fn set_or_note(&mut self, subject: &Subject, recorded: Option<&Saved>) {
+        if let Err(reason) = self.set(subject, recorded) {
+            let name = if let Subject::Task(id) = subject { self.names.get(id).cloned() } else { None };
+            self.refused.insert(format!(
+                "{} `{}`: {reason}",
+                subject.kind(),
+                name.unwrap_or_else(|| subject.key())
+            ));
+        }
+    }
+
+    /// Gives a subject its proposed value, or else the recorded one.
+    fn set(&mut self, subject: &Subject, recorded: Option<&Saved>) -> Result<(), String> {
+        let value = match (self.proposal.get(subject), recorded) {
+            (Some(proposed), _) => proposed.clone(),
+            (_, Some(Saved::Task(task))) => Proposed::Task(
+                Box::new(task.definition.open_definition().map_err(|error| error.to_string())?),
+                None,
+            ),
+            (_, Some(Saved::Calendar(calendar))) => Proposed::Calendar((**calendar).clone()),
+            (_, Some(Saved::Limit(capacity, rate))) => Proposed::Limit(*capacity, *rate),
+            _ => Proposed::Deleted,
+        };
+        let exists = self.cluster.leader.replica().saved(TENANT, subject).is_some();
+        let request = match (subject.clone(), value) {
+            (Subject::Task(id), Proposed::Task(definition, is_paused)) => {
+                return self.put_task(id, *definition, is_paused, recorded);
+            }
+            (Subject::Calendar(name), Proposed::Calendar(calendar)) => {
+                Request::PutCalendar { name, calendar }
+            }
+            (Subject::Limit(gate), Proposed::Limit(capacity, None)) => Request::PutGate { gate, capacity },
+            (Subject::Limit(gate), Proposed::Limit(capacity, Some(rate))) => {
+                Request::PutRateLimit { gate, capacity, rate, since: Since }
+            }
+            (Subject::Task(task), _) if exists => {
+                self.cluster.leader.settle(TENANT, task);
+                Request::DeleteTask { task, expected_version: None }
+            }
+            // The proposal may need a setting before the history has created it.
+            (Subject::Calendar(name), _) if exists => {
+                return Ok(drop(self.cluster.submit(Request::DeleteCalendar { name })));
+            }
+            (Subject::Limit(gate), _) if exists => {
+                return Ok(drop(self.cluster.submit(Request::DeleteGate { gate })));
+            }
+            _ => return Ok(()),
+        };
+        self.cluster.submit(request).map(drop).map_err(|rejection| rejection.to_string())
+    }
+
+    fn put_task(
+        &mut self,
+        task: TaskId,
+        mut definition: Definition,
+        is_paused: Option<bool>,
+        recorded: Option<&Saved>,
+    ) -> Result<(), String> {
+        let (recording, now) = (self.recording, self.cluster.leader.now());
+        self.names.insert(task, definition.name.clone());
+        if recording.state.monitors.contains(&task) {
+            return Ok(());
+        }
+        // Hosts never start work on their own here, and timers arrive as manual starts.
+        definition.offline = None;
+        if matches!(definition.trigger, Trigger::Timer { .. }) {
+            (definition.trigger, definition.overlap) = (Trigger::Manual, Overlap::Allow);
+        }
+        let current = recording.state.values.get(&Subject::Task(task)).and_then(Saved::task);
+        let earlier_runs = current
+            .map_or(0, |it| it.lineage.runs.saturating_sub(recording.runs.get(&task).copied().unwrap_or(0)));
+        definition.max_runs = definition.max_runs.map(|most| most.saturating_sub(earlier_runs));
+        let saved = recorded.and_then(Saved::task);
+        let present = self.cluster.leader.replica().task(TENANT, task).map(|it| it.created_at);
+        let created_at = present
+            .or(current.or(saved).map(|it| it.lineage.created_at))
+            .filter(|at| at.0 > 0)
+            .unwrap_or(now);
+        let timetable = Timetable::compile(&definition, task, created_at, Vec::new())
+            .map_err(|error| error.to_string())?;
+        let (rules, sealed) = (Box::new(Rules::of(&definition)), Sealed::definition(&definition));
+        let next = if created_at < recording.from {
+            timetable.next_after(now)
+        } else {
+            timetable.first(rules.timing, now)
+        };
+        let request = if present.is_some() {
+            self.cluster.leader.settle(TENANT, task);
+            Request::UpdateTask { task, expected_version: None, rules, definition: sealed, next }
+        } else {
+            let was_paused = recording.was_paused.get(&task).filter(|_| now == recording.from).copied();
+            let has_finished =
+                next.is_none() && rules.timing != Timing::Unscheduled || definition.max_runs == Some(0);
+            let paused =
+                is_paused.or(was_paused).unwrap_or(saved.is_some_and(|it| it.is_paused)) || has_finished;
+            // A finished task can still be started manually, and be the predecessor of others.
+            let next =
+                next.or(
+                    (rules.timing != Timing::Unscheduled).then_some(recording.state.at.plus(Span::hours(24)))
+                );
+            Request::CreateTasks(vec![NewTask { task, rules, definition: sealed, created_at, next, paused }])
+        };
+        match self.cluster.submit(request) {
+            Ok(Accepted::Tasks(results)) => results.into_iter().try_for_each(|result| result.map(drop)),
+            outcome => outcome.map(drop),
+        }
+        .map_err(|rejection| rejection.to_string())
+    }
+}

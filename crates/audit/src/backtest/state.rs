@@ -1,0 +1,90 @@
+//! The part of a node's state that a backtest starts from.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use escapement_domain::agent::{AgentReport, Labels};
+use escapement_domain::change::{Saved, Subject};
+use escapement_domain::codec::{self, CodecError};
+use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::replica::Replica;
+use escapement_domain::replica::placement::Condition;
+use escapement_domain::timestamp::Timestamp;
+use serde::{Deserialize, Serialize};
+
+const BYTES_MAX: usize = 1 << 30;
+
+/// A tenant's tasks, calendars, limits and workers at one event. It is not stored, so its form may change with a release.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SchedulingState {
+    /// The tenant's number.
+    pub tenant: TenantId,
+    /// The tenant's name.
+    pub name: Arc<str>,
+    /// The node's time.
+    pub at: Timestamp,
+    /// The sequence of the tenant's last event.
+    pub head: u64,
+    /// The sequence after which the requested time begins.
+    pub start: u64,
+    /// Whether events of that time have been pruned.
+    pub is_pruned: bool,
+    /// The tasks, calendars, pools and limits.
+    pub values: BTreeMap<Subject, Saved>,
+    pub(super) node_slots: u32,
+    pub(super) hosts: Vec<(Arc<str>, Arc<Labels>, AgentReport)>,
+    pub(super) monitors: BTreeSet<TaskId>,
+}
+
+impl SchedulingState {
+    /// The most tasks that a backtest takes.
+    pub const TASKS_MAX: usize = 100_000;
+
+    /// `None` if the tenant has too many tasks.
+    #[must_use]
+    pub fn of(replica: &Replica, tenant: TenantId, at: Timestamp) -> Option<Self> {
+        if replica.tasks_of(tenant, None).nth(Self::TASKS_MAX).is_some() {
+            return None;
+        }
+        let calendars = replica.calendars().of(tenant).map(|(name, _)| Subject::Calendar(name.clone()));
+        let limits = replica.queue().limits(tenant).map(|(limit, _)| Subject::Limit(limit.clone()));
+        let subjects =
+            calendars.chain(limits).chain(replica.tasks_of(tenant, None).map(|task| Subject::Task(task.id)));
+        let hosts = replica
+            .agents()
+            .of(tenant)
+            .chain(replica.agents().of(TenantId::CLUSTER))
+            .filter(|(_, it)| !it.is_revoked);
+        let workers = replica.workers().values().filter(|worker| worker.condition == Condition::Ready);
+        let own = replica.tenants().get(tenant.0 as usize)?;
+        Some(Self {
+            tenant,
+            name: own.name.clone(),
+            at,
+            head: own.head.sequence,
+            start: 0,
+            is_pruned: false,
+            values: subjects
+                .filter_map(|subject| Some((subject.clone(), replica.saved(tenant, &subject)?)))
+                .collect(),
+            node_slots: workers.map(|worker| worker.slots).fold(0, u32::saturating_add),
+            hosts: hosts.map(|(name, it)| (name.clone(), it.labels.clone(), it.report.clone())).collect(),
+            monitors: replica.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect(),
+        })
+    }
+
+    /// Its bytes in a response.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Reads a response.
+    ///
+    /// # Errors
+    /// [`CodecError`], for example from a node of another release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        codec::decode::<_, BYTES_MAX>("scheduling state", bytes)
+    }
+}

@@ -1,0 +1,28 @@
+//! Renders the events about changes and waits. An earlier value is not shown, because it may have credentials.
+
+use escapement_domain::change::ChangeEvent;
+use escapement_domain::replica::placement::{WaitNote, WaitsFor};
+use serde_json::{Value, json};
+
+pub(super) fn change_data(event: &ChangeEvent) -> Value {
+    match event {
+        ChangeEvent::Replaced(subject, _) => json!({ "kind": subject.kind(), "name": subject.key() }),
+        ChangeEvent::Restored(task, lineage) => {
+            json!({ "task_id": task.to_string(), "version": lineage.version })
+        }
+        _ => json!({}),
+    }
+}
+
+pub(super) fn wait_data(note: &WaitNote) -> Value {
+    let reason = match note.reason {
+        WaitsFor::Gate(_) | WaitsFor::Impossible(..) => "limit",
+        WaitsFor::Rate(..) | WaitsFor::KeyRate(_) | WaitsFor::Minute(_) => "rate",
+        WaitsFor::Task(_) | WaitsFor::KeySlot(_) => "max_concurrent",
+        WaitsFor::Breaker(_) => "breaker",
+        WaitsFor::PausedQueue(_) => "queue_paused",
+        _ => "worker",
+    };
+    let holders: Vec<String> = note.holders.iter().map(ToString::to_string).collect();
+    json!({ "first_in_line": note.first.to_string(), "reason": reason, "holders": holders })
+}

@@ -1,0 +1,303 @@
+//! `apply --backtest`: downloads the tenant's history, replays it with the files' tasks and settings, and reports the
+//! differences. Nothing is sent to the node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use escapement_actors::event_log::unpack;
+use escapement_audit::backtest::{Backtest, Proposal, Proposed, Recording, SchedulingState, TaskDifference};
+use escapement_audit::unframe_blocks;
+use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
+use escapement_client::failure::Failure;
+use escapement_client::progress::Progress;
+use escapement_client::screen::Screen;
+use escapement_client::system;
+use escapement_client::table::{Table, visible};
+use escapement_documents::import::read_task;
+use escapement_documents::tasks::{RequestedState, TaskNames, definition_json};
+use escapement_domain::change::{Saved, Subject};
+use escapement_domain::identifier::TaskId;
+use escapement_domain::record::Hash;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_formats::{duration, json};
+use escapement_service::limits::gate_input;
+use escapement_service::schedules::calendar_input::calendar;
+
+use super::export_portability::fit_to_cluster;
+use super::manifest::{Definitions, Manifest};
+use super::setting::{Setting, SettingKind};
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// More events than a block has, so that the one with the first event is downloaded.
+const BLOCK_EVENTS_MAX: u64 = 4_096;
+
+#[derive(Debug, Args)]
+pub(super) struct BacktestOptions {
+    /// Change nothing, but replay this much of the past with the files' tasks and settings, such as 30d
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, conflicts_with = "check")]
+    pub(super) backtest: Option<Span>,
+    /// With --backtest, exit with 1 if a task misses more deadlines or skips more occurrences
+    #[arg(long, requires = "backtest")]
+    fail_if_worse: bool,
+    /// With --backtest, how long a task or step without a history takes
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "1m", requires = "backtest")]
+    assume: Span,
+}
+
+fn proposed_setting(setting: &Setting, tenant: &str) -> Result<Option<(Subject, Proposed)>, String> {
+    let describe = |errors: Vec<json::ValidationError>| {
+        errors.iter().map(|it| format!("{} {}", it.pointer, it.detail)).collect::<Vec<_>>().join("; ")
+    };
+    setting.normalized().map_err(describe)?;
+    let (id, text) = (&setting.id, setting.body.to_string());
+    let node = json::parse(text.as_bytes()).map_err(|error| error.to_string())?;
+    Ok(Some(match id.kind {
+        SettingKind::Calendar => (
+            Subject::Calendar(id.name.as_str().into()),
+            Proposed::Calendar(calendar(node).map_err(describe)?),
+        ),
+        SettingKind::Pool => {
+            let capacity = gate_input::capacity(node, "capacity", "a pool").map_err(describe)?;
+            (
+                Subject::Limit(gate_input::pool(&id.name).map_err(|it| it.detail)?),
+                Proposed::Limit(capacity, None),
+            )
+        }
+        SettingKind::Limit => {
+            let limit = gate_input::limit(id.limit_kind.as_deref().unwrap_or_default(), &id.name, tenant)
+                .map_err(|it| it.detail)?;
+            let read = json::read::document(node, gate_input::LimitCapacity::read).map_err(describe)?;
+            (Subject::Limit(limit), Proposed::Limit(read.max_concurrent, read.rate))
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn proposed_task(
+    manifest: &Manifest,
+    state: &SchedulingState,
+    names: &TaskNames,
+) -> Result<(Subject, Proposed), String> {
+    let [id] = names[&manifest.name][..] else { return Err("several tasks have this name".into()) };
+    let (subject, mut task) = (Subject::Task(id), manifest.task.clone());
+    let current = state.values.get(&subject).and_then(Saved::task);
+    let stored = current.and_then(|it| {
+        let mut stored = definition_json(&it.definition.open_definition().ok()?);
+        stored["created_at"] = it.lineage.created_at.to_string().into();
+        Some(stored)
+    });
+    fit_to_cluster(&mut task, stored.as_ref());
+    let read = read_task(&task, names, state.at)?;
+    let is_paused = read
+        .state
+        .map(|state| state == RequestedState::Paused)
+        .filter(|it| current.is_none_or(|task| task.is_paused != *it));
+    Ok((subject, Proposed::Task(Box::new(read.definition), is_paused)))
+}
+
+fn is_current(proposed: &Proposed, current: Option<&Saved>) -> bool {
+    match (proposed, current) {
+        (Proposed::Task(definition, None), Some(Saved::Task(task))) => task
+            .definition
+            .open_definition()
+            .is_ok_and(|it| definition_json(&it) == definition_json(definition)),
+        (Proposed::Calendar(one), Some(Saved::Calendar(other))) => one == &**other,
+        (Proposed::Limit(capacity, rate), Some(Saved::Limit(other, other_rate))) => {
+            (capacity, rate) == (other, other_rate)
+        }
+        _ => false,
+    }
+}
+
+/// What `apply` would change.
+fn proposal(
+    input: &Definitions,
+    state: &SchedulingState,
+    pruned_label: Option<&str>,
+    prunes_settings: bool,
+) -> Result<Proposal, Failure> {
+    let (mut names, mut labelled) = (TaskNames::new(), BTreeSet::new());
+    for (subject, saved) in &state.values {
+        let (Subject::Task(id), Some(Ok(task))) =
+            (subject, saved.task().map(|it| it.definition.open_definition()))
+        else {
+            continue;
+        };
+        let has_label = |label: &str| {
+            label.split_once('=').map_or(task.labels.contains_key(label), |(name, value)| {
+                task.labels.get(name).is_some_and(|it| it == value)
+            })
+        };
+        labelled.extend(pruned_label.is_some_and(has_label).then_some(subject));
+        names.entry(task.name).or_default().push(*id);
+    }
+    for Manifest { name, .. } in &input.tasks {
+        let id = TaskId(u128::from_be_bytes(
+            Hash::of(name.as_bytes()).0.first_chunk().copied().unwrap_or_default(),
+        ));
+        names.entry(name.clone()).or_insert_with(|| vec![id]);
+    }
+    let settings = input.settings.iter().map(|it| {
+        proposed_setting(it, &state.name).map_err(|error| format!("{}: {}: {error}", it.source, it.id))
+    });
+    let tasks = input.tasks.iter().map(|it| {
+        proposed_task(it, state, &names)
+            .map(Some)
+            .map_err(|error| format!("{}: `{}`: {error}", it.source, it.name))
+    });
+    let items: Vec<_> = settings
+        .chain(tasks)
+        .collect::<Result<_, String>>()
+        .map_err(|error| Failure::stopped(visible(&error)))?;
+    let mut proposal: Proposal = items.into_iter().flatten().collect();
+    for subject in state
+        .values
+        .keys()
+        .filter(|it| labelled.contains(it) || prunes_settings && !matches!(it, Subject::Task(_)))
+    {
+        proposal.entry(subject.clone()).or_insert(Proposed::Deleted);
+    }
+    proposal.retain(|subject, proposed| !is_current(proposed, state.values.get(subject)));
+    Ok(proposal)
+}
+
+async fn download(state: SchedulingState, from: Timestamp, client: &Client) -> Result<Recording, Failure> {
+    let (tenant, start, head) = (state.tenant, state.start, state.head);
+    let (mut recording, mut progress) = (Recording::new(state, from), Progress::new("events fetched"));
+    let mut next = start.saturating_sub(BLOCK_EVENTS_MAX) + 1;
+    while next <= head {
+        progress.show(next.saturating_sub(start), head - start);
+        let request =
+            Request::get(["api", "audit", "blocks"]).query("from", Some(next)).timeout(RESPONSE_TIMEOUT);
+        let response = client.execute_for_bytes(&request).await?;
+        let blocks =
+            unframe_blocks(&response).ok_or_else(|| Failure::stopped("the node sent truncated events"))?;
+        let Some((last, _)) = blocks.last().filter(|(last, _)| *last >= next) else { break };
+        next = last + 1;
+        for (first, bytes) in blocks {
+            unpack(tenant, first, &bytes)
+                .map_err(|error| Failure::caused_by(&error))?
+                .iter()
+                .for_each(|record| recording.take(record));
+        }
+    }
+    progress.finish();
+    Ok(recording)
+}
+
+fn findings(TaskDifference { task, before, after, .. }: &TaskDifference) -> Vec<String> {
+    let total = after.runs + after.skipped;
+    let missed = (after.missed_deadlines != before.missed_deadlines).then(|| {
+        format!(
+            "With this change, `{task}` misses its deadline in {} of {total} runs, instead of {}.",
+            after.missed_deadlines, before.missed_deadlines
+        )
+    });
+    let skipped = (after.skipped != before.skipped).then(|| {
+        format!(
+            "With this change, `{task}` skips {} of {total} occurrences, instead of {}.",
+            after.skipped, before.skipped
+        )
+    });
+    missed.into_iter().chain(skipped).collect()
+}
+
+fn report(backtest: &Backtest) -> String {
+    let pair =
+        |before: String, after: String| if before == after { after } else { format!("{before} -> {after}") };
+    let mut lines = vec![format!("Replayed {} to {}. Nothing was changed.", backtest.from, backtest.to)];
+    lines.extend(backtest.tasks.iter().flat_map(findings));
+    lines.extend(
+        (backtest.tasks.is_empty() && backtest.pools.is_empty())
+            .then(|| "The change makes no difference.".to_owned()),
+    );
+    let mut text: String = lines.iter().map(|line| visible(line) + "\n").collect();
+    let mut table = Table::new([
+        "TASK",
+        ">RUNS",
+        ">NEW",
+        ">GONE",
+        ">SKIPPED",
+        ">FAILED",
+        ">MISSED DEADLINES",
+        ">MEAN WAIT",
+        ">LONGEST WAIT",
+    ]);
+    for TaskDifference { task, before, after, appeared, disappeared, .. } in &backtest.tasks {
+        let count = |before: u64, after: u64| pair(before.to_string(), after.to_string());
+        let time = |before, after| pair(Span(before).rough().to_string(), Span(after).rough().to_string());
+        table.row([
+            task.clone(),
+            count(before.runs, after.runs),
+            appeared.to_string(),
+            disappeared.to_string(),
+            count(before.skipped, after.skipped),
+            count(before.failed, after.failed),
+            count(before.missed_deadlines, after.missed_deadlines),
+            time(before.mean_wait_ms, after.mean_wait_ms),
+            time(before.longest_wait_ms, after.longest_wait_ms),
+        ]);
+    }
+    text.extend((!table.is_empty()).then(|| format!("\n{table}")));
+    let percent = |share: Option<u64>| share.map_or("none".into(), |it| format!("{}.{} %", it / 10, it % 10));
+    let mut lines: Vec<String> = backtest
+        .pools
+        .iter()
+        .map(|it| {
+            format!(
+                "use of the pool `{}`: {}",
+                it.pool,
+                pair(percent(it.before_per_mille), percent(it.after_per_mille))
+            )
+        })
+        .collect();
+    let fidelity = backtest.fidelity;
+    lines.push(format!(
+        "Without the change, the replay reproduces {} of {} recorded outcomes, and {} with their start within {}. It has {} runs that did not happen.",
+        fidelity.same_outcome, fidelity.recorded, fidelity.same_start, Span(fidelity.tolerance_ms), fidelity.unrecorded
+    ));
+    lines.extend(backtest.assumptions.iter().map(|it| format!("assumed: {it}")));
+    lines.extend(backtest.not_replayed.iter().map(|it| format!("not replayed: {it}")));
+    text + "\n" + &lines.iter().map(|line| visible(line) + "\n").collect::<String>()
+}
+
+impl BacktestOptions {
+    pub(super) async fn run(
+        &self,
+        input: &Definitions,
+        pruned_label: Option<&str>,
+        prunes_settings: bool,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
+        let from = system::now().minus(self.backtest.unwrap_or_default());
+        let request = Request::get(["api", "audit", "scheduling-state"])
+            .query("from", Some(from))
+            .timeout(RESPONSE_TIMEOUT);
+        let state = SchedulingState::decode(&client.execute_for_bytes(&request).await?);
+        let state =
+            state.map_err(|error| Failure::caused_by(&error).advise("use the same release as the node"))?;
+        let proposal = proposal(input, &state, pruned_label, prunes_settings)?;
+        let backtest = download(state, from, client).await?.backtest(&proposal, self.assume);
+        if !backtest.refused.is_empty() {
+            let lines: Vec<String> = backtest.refused.iter().map(|line| visible(line)).collect();
+            return Err(Failure::stopped(format!("the change cannot be replayed:\n{}", lines.join("\n"))));
+        }
+        match screen.output {
+            Output::Json => screen.line(&serde_json::json!(backtest).to_string())?,
+            Output::Table => screen.formatted(&report(&backtest))?,
+        }
+        let worse: Vec<Arc<str>> =
+            backtest.tasks.iter().filter(|it| it.is_worse()).map(|it| it.task.as_str().into()).collect();
+        if self.fail_if_worse && !worse.is_empty() {
+            return Err(Failure::stopped(format!(
+                "more deadlines are missed or occurrences skipped: {}",
+                visible(&worse.join(", "))
+            )));
+        }
+        Ok(())
+    }
+}

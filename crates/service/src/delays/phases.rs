@@ -1,0 +1,183 @@
+//! The phases of one execution, from its events or, where those are not needed or not at hand, from its row.
+
+use escapement_domain::agent::AgentEvent;
+use escapement_domain::event::{Event, ReleaseCause};
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::record::Record;
+use escapement_domain::task::definition::Overlap;
+use escapement_domain::task::rules::Rules;
+use escapement_domain::task::state::Task;
+use escapement_domain::timestamp::Timestamp;
+
+use super::DELAY_MIN;
+use super::tracer::Tracer;
+use crate::audit::events::first_position;
+use crate::error::ServiceError;
+use crate::read_models::ExecutionRow;
+
+/// The events of a task that are read at once.
+const PAGE: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// It waits for an approval, or for this earlier execution.
+    Held(Option<ExecutionId>),
+    Queued,
+    Running(String),
+    /// An attempt ran until its worker was given up.
+    Lost(String),
+    BackOff,
+    /// Its back-off is over, and no leader has queued it.
+    Overdue,
+    Ended,
+    Unknown,
+}
+
+fn ran(attempt: u32, worker: &dyn std::fmt::Display) -> Phase {
+    Phase::Running(if attempt > 1 {
+        format!("ran attempt {attempt} on {worker}")
+    } else {
+        format!("ran on {worker}")
+    })
+}
+
+fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
+    let mut phases: Vec<(Timestamp, Phase)> = Vec::new();
+    for Record { header, event, .. } in records {
+        let last = phases.last_mut().map(|(_, phase)| phase);
+        match (event, last) {
+            (
+                Event::TaskReleased { cause: ReleaseCause::Ended { earlier }, .. },
+                Some(Phase::Held(holder)),
+            ) => *holder = Some(*earlier),
+            (Event::TaskRequeued { cause, .. } | Event::TaskLost { cause, .. }, Some(last))
+                if cause.lost_token().is_some() =>
+            {
+                if let Phase::Running(detail) = last {
+                    *last = Phase::Lost(format!("{detail}, which was lost"));
+                }
+            }
+            _ => {}
+        }
+        let phase = match event {
+            Event::TaskScheduled { held: true, .. } => Phase::Held(None),
+            Event::TaskScheduled { .. }
+            | Event::TaskReleased { .. }
+            | Event::TaskRequeued { .. }
+            | Event::TaskReopened { .. } => Phase::Queued,
+            Event::TaskStarted { attempt, holder, .. } => ran(*attempt, holder),
+            Event::TaskRetry { .. } | Event::Agent(AgentEvent::Deferred { .. }, _) => Phase::BackOff,
+            Event::TaskCompleted { .. }
+            | Event::TaskFailed { .. }
+            | Event::TaskTimedOut { .. }
+            | Event::TaskCancelled { .. }
+            | Event::TaskLost { .. } => Phase::Ended,
+            _ => continue,
+        };
+        phases.pop_if(|(until, last)| *last == Phase::Overdue && header.at.since(*until) < DELAY_MIN);
+        phases.push((header.at, phase));
+        if let Event::TaskRetry { until, .. } | Event::Agent(AgentEvent::Deferred { until, .. }, _) = event {
+            phases.push((*until, Phase::Overdue));
+        }
+    }
+    phases
+}
+
+fn from_row(row: &ExecutionRow, fired_at: Timestamp) -> Vec<(Timestamp, Phase)> {
+    let mut phases = vec![(fired_at, Phase::Queued)];
+    for (position, attempt) in row.attempts.iter().enumerate() {
+        // Attempts have the times of their workers' clocks, and the row has those of the leader.
+        let start = row.started_at.filter(|_| attempt.number == 1).unwrap_or(attempt.started_at);
+        phases.push((start, ran(attempt.number, &attempt.worker)));
+        let is_last = position + 1 == row.attempts.len() && row.status.is_final();
+        phases.extend(attempt.finished_at.filter(|_| !is_last).map(|end| (end, Phase::Unknown)));
+    }
+    phases
+}
+
+impl Tracer<'_> {
+    /// A task as it was when the explanation began.
+    pub(super) fn task(&self, id: TaskId) -> Option<&Task> {
+        let slot = self.service.deps.machine.read(|replica| Some(replica.task(self.tenant, id)?.slot))?;
+        self.tasks.get(slot).filter(|task| (task.tenant, task.id) == (self.tenant, id))
+    }
+
+    /// Each phase with its start and its end, without gaps.
+    pub(super) fn phases(
+        &mut self,
+        row: &ExecutionRow,
+        rules: Option<&Rules>,
+    ) -> Result<Vec<(Timestamp, Timestamp, Phase)>, ServiceError> {
+        let (Some(mut from), end) = (row.fired_at, row.finished_at.unwrap_or(self.now)) else {
+            return Ok(Vec::new());
+        };
+        let may_be_held = row.bound_host().is_some()
+            || !row.id.is_step() && rules.is_none_or(|it| it.overlap != Overlap::Allow && !it.has_timers);
+        let has_waited = row.started_at.unwrap_or(end).since(from) >= DELAY_MIN;
+        let is_between_attempts =
+            !row.status.is_final() && row.attempts.last().is_some_and(|last| last.finished_at.is_some());
+        let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
+        let needs_events = !is_lent && (may_be_held && has_waited || row.attempt > 1 || is_between_attempts);
+        let records = if needs_events {
+            self.events_of(row.task, from, end, &|event| event.execution() == Some(row.id))?
+        } else {
+            None
+        };
+        let records = records.filter(|records| {
+            records.first().is_some_and(|it| matches!(it.event, Event::TaskScheduled { .. }))
+        });
+        let starts = records.map_or_else(|| from_row(row, from), |records| from_events(&records));
+        let ends = starts.iter().skip(1).map(|(at, _)| *at).chain([end]).collect::<Vec<_>>();
+        let phases = starts.into_iter().zip(ends).map(|((_, phase), to)| {
+            let to = to.min(end).max(from);
+            (std::mem::replace(&mut from, to), to, phase)
+        });
+        Ok(phases.filter(|(from, to, phase)| from < to || matches!(phase, Phase::Running(_))).collect())
+    }
+
+    /// Whether its task was resumed between the scheduled time and the fire.
+    pub(super) fn pause_ended(
+        &mut self,
+        row: &ExecutionRow,
+        fired_at: Timestamp,
+    ) -> Result<bool, ServiceError> {
+        if fired_at.since(row.scheduled_at) < DELAY_MIN {
+            return Ok(false);
+        }
+        let resumed = self.events_of(row.task, row.scheduled_at, fired_at, &|event| {
+            matches!(event, Event::TaskResumed { .. })
+        })?;
+        Ok(resumed.is_some_and(|records| !records.is_empty()))
+    }
+
+    /// The events of a task in a time range that pass a test; `None` if there are too many to read.
+    fn events_of(
+        &mut self,
+        task: TaskId,
+        from: Timestamp,
+        to: Timestamp,
+        test: &dyn Fn(&Event) -> bool,
+    ) -> Result<Option<Vec<Record>>, ServiceError> {
+        let (head, tenant, models) =
+            (self.task(task).map(|task| task.stream), self.tenant, &self.service.deps.read_models);
+        let stream = |after, limit| models.stream(tenant, task, head, after, limit);
+        let mut found = Vec::new();
+        // Finding the start costs about as much as four pages.
+        let Some(left) = self.events_left.checked_sub(4 * PAGE) else { return Ok(None) };
+        self.events_left = left;
+        let mut after = first_position(|before| {
+            Ok(stream(before, 1)?.records.first().is_none_or(|it| it.header.at >= from))
+        })?;
+        while let Some(left) = self.events_left.checked_sub(PAGE) {
+            self.events_left = left;
+            let page = stream(after, PAGE)?;
+            let next = page.next.filter(|_| page.records.last().is_some_and(|last| last.header.at <= to));
+            found.extend(
+                page.records.into_iter().filter(|record| record.header.at <= to && test(&record.event)),
+            );
+            let Some(next) = next else { return Ok(Some(found)) };
+            after = next;
+        }
+        Ok(None)
+    }
+}

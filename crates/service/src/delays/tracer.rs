@@ -1,0 +1,292 @@
+//! Follows an execution, and the critical path of a run, from its scheduled time to its end.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_domain::execution::state::Occurrence;
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::replica::slots::Slots;
+use escapement_domain::schedule::jitter_of;
+use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::{Plan, item_label};
+
+use super::phases::Phase;
+use super::{DELAY_MIN, DelayExplanation, Period, condensed};
+use crate::Service;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::read_models::{ExecutionQuery, ExecutionRow};
+
+/// The events that one explanation reads.
+const EVENTS_MAX: usize = 100_000;
+
+/// The rules and the steps of one version of a task.
+type Version = Option<(Arc<Rules>, Arc<Plan>)>;
+
+/// The reads of one explanation.
+pub(super) struct Tracer<'a> {
+    pub(super) service: &'a Service,
+    pub(super) caller: &'a Caller,
+    pub(super) tenant: TenantId,
+    pub(super) tasks: Slots,
+    pub(super) now: Timestamp,
+    pub(super) events_left: usize,
+    steps_left: usize,
+    versions: BTreeMap<(TaskId, u32), Version>,
+}
+
+/// The rows that lead to `until`, in order. A step starts in the command that ends the last one that it waits for.
+fn critical_path(
+    mut rows: Vec<Arc<ExecutionRow>>,
+    from: Timestamp,
+    mut until: Timestamp,
+    now: Timestamp,
+) -> Vec<Arc<ExecutionRow>> {
+    let end = |row: &ExecutionRow| row.finished_at.unwrap_or(now);
+    rows.sort_by_key(|row| (std::cmp::Reverse(end(row)), row.fired_at));
+    rows.retain(|row| {
+        match row.fired_at.filter(|start| (from..end(row)).contains(start) && end(row) <= until) {
+            Some(start) => {
+                until = start;
+                true
+            }
+            None => false,
+        }
+    });
+    rows.reverse();
+    rows
+}
+
+impl<'a> Tracer<'a> {
+    pub(super) fn new(
+        service: &'a Service,
+        caller: &'a Caller,
+        tenant: TenantId,
+        tasks: Slots,
+        steps: usize,
+    ) -> Self {
+        Self {
+            service,
+            caller,
+            tenant,
+            tasks,
+            now: service.now(),
+            events_left: EVENTS_MAX,
+            steps_left: steps,
+            versions: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn explain(mut self, row: &ExecutionRow) -> Result<DelayExplanation, ServiceError> {
+        let label = self.label(row);
+        let Some(fired_at) = row.fired_at else {
+            let reason = row.reason.as_ref().map(|reason| reason.explanation()).unwrap_or_default();
+            return Ok(DelayExplanation {
+                summary: format!("{label} did not run: {reason}"),
+                start_delay: None,
+                past_deadline: None,
+                periods: Vec::new(),
+            });
+        };
+        let rules = self.rules_of(row);
+        let mut periods = self.before_fire(row, rules.as_deref(), fired_at)?;
+        let due = periods.first().map_or(fired_at, |first| first.from);
+        periods.extend(self.after_fire(row)?);
+        let mut periods = condensed(periods);
+        self.add_context(row, &mut periods)?;
+        let start_delay = row.started_at.map(|at| at.since(due));
+        let counted_from =
+            if matches!(row.occurrence, Occurrence::After { .. }) { fired_at } else { row.scheduled_at };
+        let is_watched = !row.id.is_step() && !matches!(row.occurrence, Occurrence::Backfill { .. });
+        let deadline =
+            rules.and_then(|it| it.deadline.as_ref().filter(|_| is_watched).map(|it| it.plan(counted_from)));
+        let end = row.finished_at.unwrap_or(self.now);
+        let past_deadline = deadline.filter(|deadline| end > *deadline).map(|deadline| end.since(deadline));
+        let start = match start_delay {
+            Some(delay) if delay < DELAY_MIN => "started on time".to_owned(),
+            Some(delay) => format!("started {} after its scheduled time", delay.rough()),
+            None if row.status.is_final() => {
+                format!("ended as {} after {}, without an attempt", row.status.name(), end.since(due).rough())
+            }
+            None => format!("has not started, {} after its scheduled time", end.since(due).rough()),
+        };
+        let deadline =
+            past_deadline.map(|by| format!(" and missed its deadline by {}", by.rough())).unwrap_or_default();
+        Ok(DelayExplanation {
+            summary: format!("{label} {start}{deadline}"),
+            start_delay,
+            past_deadline,
+            periods,
+        })
+    }
+
+    /// `payroll#88`, or `release/test (env=dev)` for a step.
+    pub(super) fn label(&self, row: &ExecutionRow) -> String {
+        let task = self.task_name(row.task);
+        match (step_label(row), row.number) {
+            (Some(step), _) => format!("{task}/{step}"),
+            (None, Some(number)) => format!("{task}#{number}"),
+            (None, None) => task,
+        }
+    }
+
+    pub(super) fn task_name(&self, task: TaskId) -> String {
+        self.service
+            .workflow_service()
+            .task_name(self.caller.tenant(), task)
+            .unwrap_or_else(|| "a deleted task".into())
+    }
+
+    /// An execution, if it is retained and the caller may read it.
+    pub(super) fn readable(&self, id: ExecutionId) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
+        let row = self.service.deps.read_models.execution(self.tenant, id)?;
+        Ok(row.filter(|row| self.service.access_service().reaches_task(self.caller, row.task)))
+    }
+
+    /// The rules with which it ran, or the task's current ones if that version has been pruned.
+    fn rules_of(&mut self, row: &ExecutionRow) -> Option<Arc<Rules>> {
+        if !self.versions.contains_key(&(row.task, row.task_version)) {
+            let current = self.task(row.task);
+            let stored = match current.filter(|task| task.version == row.task_version) {
+                Some(_) => None,
+                None => self
+                    .service
+                    .task_service()
+                    .stored_version(self.tenant, row.task, current.map(|it| it.stream), row.task_version)
+                    .ok()
+                    .flatten(),
+            };
+            let definition =
+                stored.map(|it| it.definition).or_else(|| current?.definition.open_definition().ok());
+            self.versions.insert(
+                (row.task, row.task_version),
+                definition.map(|it| (Arc::new(Rules::of(&it)), Arc::new(Plan::of(&it)))),
+            );
+        }
+        let (rules, plan) = self.versions.get(&(row.task, row.task_version))?.as_ref()?;
+        let Some(step) = row.step_name() else { return Some(rules.clone()) };
+        let rules = &plan.steps[plan.position(step)?].rules;
+        Some(row.bound_host().map_or_else(|| rules.clone(), |host| Arc::new(rules.bound_to(host))))
+    }
+
+    fn before_fire(
+        &mut self,
+        row: &ExecutionRow,
+        rules: Option<&Rules>,
+        fired_at: Timestamp,
+    ) -> Result<Vec<Period>, ServiceError> {
+        let due = row.scheduled_at;
+        let jitter = match row.occurrence {
+            Occurrence::After { run, .. } => {
+                let mut rows = self.rows_of_run(run)?.unwrap_or_default();
+                rows.retain(|it| {
+                    !it.id.is_step() && self.service.access_service().reaches_task(self.caller, it.task)
+                });
+                return self.along(rows, due, fired_at, ("predecessor", "waited for the tasks before it"));
+            }
+            Occurrence::Step { .. } | Occurrence::Backfill { .. } | Occurrence::Monitor { .. } => {
+                return Ok(Vec::new());
+            }
+            Occurrence::Scheduled(_) if let Some(rules) = rules => {
+                due.plus(jitter_of(row.task, due, rules.jitter)).min(fired_at)
+            }
+            _ => due,
+        };
+        let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
+        let (reason, detail) = match self.pause_ended(row, fired_at)? {
+            true => ("paused", "was not fired, because its task was paused"),
+            false if is_lent => ("host", "waited for its host to start it"),
+            false => ("outage", "was not fired, because the cluster was down, had no leader, or was behind"),
+        };
+        Ok(vec![
+            Period::new("jitter", "waited for its jitter", due, jitter),
+            Period::new(reason, detail, jitter, fired_at),
+        ])
+    }
+
+    fn after_fire(&mut self, row: &ExecutionRow) -> Result<Vec<Period>, ServiceError> {
+        let (rules, mut periods) = (self.rules_of(row), Vec::new());
+        let is_approval =
+            rules.as_ref().is_some_and(|it| matches!(it.requirement, Requirement::Approval { .. }));
+        for (from, to, phase) in self.phases(row, rules.as_deref())? {
+            let period = |reason, detail: &str| vec![Period::new(reason, detail, from, to)];
+            periods.extend(match phase {
+                _ if is_approval => period("approval", "waited for an approval"),
+                Phase::Held(earlier) => {
+                    let period =
+                        Period::new("overlap", "waited for an earlier execution of its task", from, to);
+                    vec![self.held_by(period, earlier.as_slice())?]
+                }
+                Phase::Queued => self.queueing(row, rules.as_deref(), from, to)?,
+                Phase::Running(_) if row.workflow.is_some() => match self.rows_of_run(row.id)? {
+                    Some(mut rows) => {
+                        rows.retain(
+                            |it| matches!(it.occurrence, Occurrence::Step { run, .. } if run == row.id),
+                        );
+                        self.along(rows, from, to, ("quota", "waited to start its next step"))?
+                    }
+                    None => period("running", "ran more steps than can be followed"),
+                },
+                Phase::Running(_) if let Some(callee) = row.callee() => {
+                    let rows = Vec::from_iter(self.readable(callee)?);
+                    self.along(rows, from, to, ("running", "waited for the task that it called"))?
+                }
+                Phase::Running(detail) => period("running", &detail),
+                Phase::Lost(detail) => period("lost", &detail),
+                Phase::BackOff => period("back_off", "waited for the time of its next attempt"),
+                Phase::Overdue => period(
+                    "outage",
+                    "was not retried, because the cluster was down, had no leader, or was behind",
+                ),
+                Phase::Ended => period("ended", "had ended, until somebody retried it"),
+                Phase::Unknown => period("unknown", "waited for a reason that was not recorded"),
+            });
+        }
+        Ok(periods)
+    }
+
+    /// The periods of the critical path through some rows. `gap` describes the time that none of them accounts for.
+    fn along(
+        &mut self,
+        rows: Vec<Arc<ExecutionRow>>,
+        mut from: Timestamp,
+        to: Timestamp,
+        gap: (&'static str, &str),
+    ) -> Result<Vec<Period>, ServiceError> {
+        let mut periods = Vec::new();
+        for row in critical_path(rows, from, to, self.now) {
+            periods
+                .extend(row.fired_at.filter(|at| *at > from).map(|at| Period::new(gap.0, gap.1, from, at)));
+            let name = step_label(&row).unwrap_or_else(|| self.label(&row));
+            for mut period in self.after_fire(&row)? {
+                period.step =
+                    Some(period.step.map_or_else(|| name.clone(), |inner| format!("{name}/{inner}")));
+                periods.push(period);
+            }
+            from = row.finished_at.unwrap_or(self.now);
+        }
+        periods.extend((from < to).then(|| Period::new(gap.0, gap.1, from, to)));
+        Ok(periods)
+    }
+
+    /// `None` if there are too many.
+    fn rows_of_run(&mut self, run: ExecutionId) -> Result<Option<Vec<Arc<ExecutionRow>>>, ServiceError> {
+        let (mut rows, mut query) =
+            (Vec::new(), ExecutionQuery { run: Some(run), ..ExecutionQuery::newest(500) });
+        loop {
+            let page = self.service.deps.read_models.executions(self.tenant, &query)?;
+            self.steps_left = self.steps_left.saturating_sub(page.items.len());
+            rows.extend(page.items);
+            query.before = page.next;
+            if query.before.is_none() || self.steps_left == 0 {
+                return Ok(query.before.is_none().then_some(rows));
+            }
+        }
+    }
+}
+
+fn step_label(row: &ExecutionRow) -> Option<String> {
+    let item = row.bound_host().map(ToString::to_string).or_else(|| row.matrix_text().map(item_label));
+    Some(format!("{}{}", row.step_name()?, item.map(|item| format!(" ({item})")).unwrap_or_default()))
+}
