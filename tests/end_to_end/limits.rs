@@ -450,7 +450,7 @@ fn manual_changes_are_audited_with_their_author() {
     }
     let events = items(&api.get("/api/audit/events?limit=1000"));
     let by = events.iter().map(|event| (text(event, "type"), text(event, "actor")));
-    let aside = ["CommandAnswered", "TaskCreated", "TaskScheduled"];
+    let aside = ["CommandAnswered", "TaskCreated", "TaskScheduled", "PreviousValueKept", "WaitNoted"];
     let by: Vec<(String, String)> = by.filter(|(name, _)| !aside.contains(&name.as_str())).collect();
     assert_eq!(by, manual_changes.map(|(_, name)| (name.to_owned(), "olga".to_owned())));
     let changed =

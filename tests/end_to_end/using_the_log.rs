@@ -20,7 +20,7 @@ fn last_change(api: &Api) -> String {
 }
 
 fn count_of(api: &Api, event: &str) -> usize {
-    event_log(api).iter().filter(|it| it["type"] == event).count()
+    api.all("/api/audit/events?limit=1000").iter().filter(|it| it["type"] == event).count()
 }
 
 fn finish(api: &Api, job: &Value, outcome: &str) {
@@ -129,10 +129,7 @@ fn undo_restores_pruned_tasks_and_settings_and_backfills_once() {
     await_count(&api, &tick, "succeeded", 1);
     apply(&api, &format!("pools: []\ntasks:\n{kept}"), &["--prune", "a=b", "--prune-settings"], 0);
     let (change, deleted_at) = (last_change(&api), now_ms());
-    assert_has(
-        &cli(&api, &["changes"], 0),
-        &["deleted pool db; deleted hook ci; deleted task", "and 2 more", "created pool db"],
-    );
+    assert_has(&cli(&api, &["changes"], 0), &["deleted task tick", "and 2 more", "created task kept"]);
     assert_has(&cli(&development.user("eve", "editor"), &["undo", &change], 1), &["limits.manage"]);
     until("occurrences are suppressed", || now_ms() > deleted_at + 2_100);
 
@@ -144,7 +141,7 @@ fn undo_restores_pruned_tasks_and_settings_and_backfills_once() {
     assert_eq!(api.get("/api/scheduled-tasks/by-name/next")["state"], "paused");
     assert_eq!(api.get(&format!("/api/scheduled-tasks/{}/ping", id_of(&api, "job"))), ping);
     assert_has(&cli(&api, &["task", "history", "tick"], 0), &["\n2 ", "(created)"]);
-    assert_has(&cli(&api, &["changes"], 0), &[&format!("undo of {change}: created pool db")]);
+    assert_has(&cli(&api, &["changes"], 0), &[&format!("undo of {change}: restored task")]);
     assert_has(&cli(&api, &["undo", &change, "--backfill"], 0), &["is left to undo", "now being backfilled"]);
     assert!(!cli(&api, &["undo", &change, "--backfill"], 0).contains("suppressed"));
     let restored_at = now_ms();
@@ -267,4 +264,54 @@ fn a_backtest_predicts_what_a_node_then_does() {
     );
     assert_eq!(api.get("/api/pools/db")["capacity"], 3);
     apply(&recorded.user("eve", "editor"), &changes[0], &["--backtest", "1h"], 1);
+}
+
+#[test]
+fn an_undo_keeps_what_is_in_use_or_was_revoked_and_takes_any_number_of_tasks() {
+    let development = Development::start();
+    let api = development.api();
+    let task = |name: &str, fields: &str| {
+        let action = format!("{{type: queue, queue: work, payload: {}}}", "x".repeat(30_000));
+        format!("- {{name: {name}, trigger: {{type: manual}}, {fields}, action: {action}}}\n")
+    };
+    let many: String = (0..10).map(|number| task(&format!("t{number}"), "labels: {a: b}")).collect();
+    apply(&api, &format!("pools: [{{name: db, capacity: 1}}]\ntasks:\n{many}"), &[], 0);
+    let creation = last_change(&api);
+    apply(&api, &format!("tasks:\n{}", task("user", "resources: {db: 1}")), &["--prune", "a=b"], 0);
+    cli(&api, &["undo", &last_change(&api), "--only", "task/t3"], 0);
+    assert_has(&cli(&api, &["changes", "--of", "task/t4"], 0), &["deleted task t4"]);
+    assert_has(&cli(&api, &["undo", &creation], 0), &["deleted task t3", "pool `db` is left as it is"]);
+    let pruning = api.all("/api/changes?limit=100")[2]["id"].to_string();
+    cli(&api, &["undo", &pruning], 0);
+    assert_eq!(api.all("/api/scheduled-tasks/").len(), 10);
+
+    cli(&api, &["hook", "put", "ci", "--verify", "none", "--event", "push"], 0);
+    cli(&api, &["hook", "put", "ci", "--verify", "none", "--event", "wrong"], 0);
+    let mistake = last_change(&api);
+    cli(&api, &["hook", "rotate", "ci"], 0);
+    let url = api.get("/api/hooks/ci")["url"].clone();
+    assert_has(&cli(&api, &["undo", &mistake], 0), &["keeps its current URL"]);
+    assert_eq!(
+        (&api.get("/api/hooks/ci")["event"], &api.get("/api/hooks/ci")["url"]),
+        (&json!("push"), &url)
+    );
+}
+
+#[test]
+fn what_a_task_of_the_same_name_has_run_is_not_suppressed() {
+    let development = Development::start();
+    let api = development.api();
+    let tick = "{name: tick, trigger: {type: cron, expression: '* * * * * *'}, action: {type: builtin, operation: noop}}";
+    apply(&api, tick, &[], 0);
+    cli(&api, &["task", "delete", "tick"], 0);
+    let change = last_change(&api);
+    apply(&api, tick, &[], 0);
+    await_count(&api, &id_of(&api, "tick"), "succeeded", 1);
+    let ran = executions(&api, &id_of(&api, "tick")).remove(0)["scheduled_at"].to_string();
+    cli(&api, &["task", "delete", "tick"], 0);
+    let undone = eventually("its executions have ended", || {
+        Some(api.send("POST", &format!("/api/changes/{change}/undo"), &[], None))
+            .filter(|it| it.status == 200)
+    });
+    assert!(!undone.body.contains(&ran), "{}", undone.body);
 }

@@ -51,9 +51,14 @@ pub fn fit_into_one(items: &[(Arc<str>, TaskChangeRequest)]) -> Result<(), Rejec
     if items.len() > CHANGES_PER_COMMAND_MAX {
         return Err(too_many("changes in one step", CHANGES_PER_COMMAND_MAX));
     }
-    let bytes = items
-        .iter()
-        .map(|(place, requested)| place.len() + requested.definition().map_or(DRAFT_BYTES, bytes_of));
+    let bytes = items.iter().map(|(place, requested)| {
+        let lineage = if let TaskChangeRequest::Restore(_, lineage, _) = requested {
+            codec::encode(lineage).len()
+        } else {
+            0
+        };
+        place.len() + lineage + requested.definition().map_or(DRAFT_BYTES, bytes_of)
+    });
     if bytes.sum::<usize>() > PART_BYTES_MAX {
         return Err(too_many("bytes of changes in one step", PART_BYTES_MAX));
     }

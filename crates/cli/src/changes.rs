@@ -10,6 +10,7 @@ use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::changed_fields;
+use escapement_responses::List;
 use escapement_responses::changes::{ChangePart, RecordedChange, Undo};
 
 use crate::tasks::files::action_difference::definition_difference;
@@ -73,7 +74,7 @@ pub(crate) struct UndoCommand {
     only: Option<String>,
 }
 
-/// The API selects a task by its id. One that a change has deleted is found among the parts of that change.
+/// The API selects a task by its id. One that a change has deleted is found among the parts of that change, or of the latest.
 async fn subject(
     text: Option<String>,
     change: Option<&str>,
@@ -85,12 +86,21 @@ async fn subject(
         let part = change.parts.into_iter().find(|part| part.kind == "task" && part.name == name);
         return Ok(part.map(|part| part.subject).or(text));
     }
-    Ok(Some(format!("task/{}", TaskRef(name.to_owned()).find(client).await?)))
+    let missing = match TaskRef(name.to_owned()).find(client).await {
+        Ok(id) => return Ok(Some(format!("task/{id}"))),
+        Err(missing) => missing,
+    };
+    let latest: List<RecordedChange> =
+        client.fetch(&Request::get(["api", "changes"]).query("limit", Some(100))).await?;
+    let mut parts = latest.items.into_iter().flat_map(|change| change.parts);
+    parts.find(|part| part.kind == "task" && part.name == name).map(|part| Some(part.subject)).ok_or(missing)
 }
 
 fn outline(part: &ChangePart) -> String {
     let has_both = part.action == "changed" && !part.before.is_null();
     let fields = if has_both { changed_fields(&part.before, &part.after) } else { Vec::new() };
+    let is_masked = has_both && fields.is_empty() && matches!(&*part.kind, "hook" | "notification");
+    let fields = if is_masked { vec!["credentials".into()] } else { fields };
     let fields = if fields.is_empty() { String::new() } else { format!(": {}", fields.join(", ")) };
     format!("{} {} {}{fields}", part.action, part.kind, part.name)
 }
@@ -156,6 +166,7 @@ impl UndoCommand {
             screen.formatted(&differences(&planned.parts))?;
         }
         if planned.parts.iter().any(|part| part.is_overtaken) && !self.force {
+            planned.notes.iter().for_each(|text| note(&format!("note: {}", visible(text))));
             let failure = Failure::stopped(format!(
                 "nothing was undone: parts of change {id} have changed again since"
             ));
@@ -177,8 +188,10 @@ impl UndoCommand {
 
     fn outcome(&self, undo: &Undo, zone: Zone) -> String {
         let mut text = match undo.parts.len() {
+            0 if !undo.notes.is_empty() => format!("nothing more of change {} can be undone\n", self.change),
             0 => format!("nothing of change {} is left to undo\n", self.change),
             _ if self.dry_run => "dry run: nothing was changed\n".to_owned(),
+            _ if self.only.is_some() => format!("this part of change {} is undone\n", self.change),
             _ => format!("change {} is undone\n", self.change),
         };
         for task in &undo.suppressed {

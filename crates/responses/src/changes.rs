@@ -96,7 +96,10 @@ impl RecordedChange {
     /// A change with all parts and their values, or its outline.
     #[must_use]
     pub fn of(service: ChangeService<'_>, caller: &Caller, change: &changes::Change, is_whole: bool) -> Self {
-        let parts = change.parts.iter().take(if is_whole { usize::MAX } else { 10 }).map(|part| {
+        let mut parts: Vec<_> = change.parts.iter().collect();
+        // An outline must not hide the tasks behind the settings.
+        parts.sort_by_key(|part| !is_whole && part.subject.kind() != "task");
+        let parts = parts.into_iter().take(if is_whole { usize::MAX } else { 10 }).map(|part| {
             ChangePart::of(
                 service,
                 caller,

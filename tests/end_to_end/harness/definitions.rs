@@ -98,10 +98,10 @@ pub(crate) fn all_executions(api: &Api) -> Vec<Value> {
     api.all("/api/executions/?limit=1000")
 }
 
-/// Event types that record access and change nothing. Reading the log here causes one of them.
-const ACCESS_EVENTS: [&str; 3] = ["AuditRead", "RequestsRefused", "SignedIn"];
+/// Event types that record access or a wait, and change nothing. Reading the log here causes one of them.
+const ACCESS_EVENTS: [&str; 4] = ["AuditRead", "RequestsRefused", "SignedIn", "WaitNoted"];
 
-/// All events of the tenant's log, except those that only record access.
+/// All events of the tenant's log, except those that only record access or a wait.
 #[track_caller]
 pub(crate) fn event_log(api: &Api) -> Vec<Value> {
     let mut log = api.all("/api/audit/events?limit=1000");

@@ -38,7 +38,7 @@ pub(crate) fn path_of(pattern: &str, task: &str, execution: &str) -> String {
     let path = pattern.replace("{id}", id).replace("{name}", name).replace("{backfill}", UNKNOWN_ID);
     let path = path.replace("{kind}", "queue").replace("{queue}", "suites").replace("{number}", "1");
     let path = path.replace("{key}", "queue:suites").replace("{signal}", "start").replace("{slug}", "job");
-    let path = path.replace("{step}", "test");
+    let path = path.replace("{step}", "test").replace("{change}", "999999");
     assert!(!path.contains('{') && !path.contains("//"), "all of {pattern} is known: {path}");
     path
 }

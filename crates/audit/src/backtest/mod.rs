@@ -1,7 +1,8 @@
 //! Replays a tenant's recorded arrivals, durations and failures on the real state machine, in virtual time.
 //!
-//! The history is replayed twice: as it was, and with a proposal. The two replays are compared with each other, so what
-//! neither can reproduce is never taken for an effect of the proposal. Does not contain: a model of scheduling, or I/O.
+//! One replay has today's tasks and settings, and one has a proposal. They are compared with each other, so neither an earlier
+//! change nor what a replay cannot reproduce is taken for an effect of the proposal. A replay with the recorded changes shows how
+//! well the history is reproduced. Does not contain: a model of scheduling, or I/O.
 
 mod outcomes;
 mod recording;
@@ -14,7 +15,7 @@ mod workers;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::change::Subject;
+use escapement_domain::change::{Saved, Subject};
 use escapement_domain::rate::Rate;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::Definition;
@@ -46,20 +47,40 @@ pub enum Proposed {
 /// The tasks and settings that differ from the current ones. They apply for the whole time.
 pub type Proposal = BTreeMap<Subject, Proposed>;
 
+impl Proposed {
+    fn of(saved: &Saved) -> Result<Self, String> {
+        Ok(match saved {
+            Saved::Task(task) => Self::Task(
+                Box::new(task.definition.open_definition().map_err(|error| error.to_string())?),
+                None,
+            ),
+            Saved::Calendar(calendar) => Self::Calendar((**calendar).clone()),
+            Saved::Limit(capacity, rate) => Self::Limit(*capacity, *rate),
+            _ => Self::Deleted,
+        })
+    }
+}
+
 impl Recording {
     /// Compares the history with what a proposal would have made of it. An attempt of which nothing is known succeeds after
     /// `assumed`.
     #[must_use]
     pub fn backtest(mut self, proposal: &Proposal, assumed: Span) -> Backtest {
         self.finish();
-        let (recording, unchanged) = (&self, Proposal::new());
-        let (before, after) = std::thread::scope(|scope| {
-            let after = scope.spawn(|| Replay::run(recording, proposal, assumed));
-            (
-                Replay::run(recording, &unchanged, assumed),
-                after.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            )
+        let current =
+            |subject: &Subject| Some((subject.clone(), Proposed::of(self.state.values.get(subject)?).ok()?));
+        let (unchanged, today) =
+            (Proposal::new(), self.initial.keys().filter_map(current).collect::<Proposal>());
+        let mut proposed = today.clone();
+        proposed.extend(proposal.clone());
+        let replay = |proposal| Replay::run(&self, proposal, assumed);
+        let (recorded, before, after) = std::thread::scope(|scope| {
+            let threads = (scope.spawn(|| replay(&today)), scope.spawn(|| replay(&proposed)));
+            let recorded = (!today.is_empty()).then(|| replay(&unchanged));
+            let [before, after] = [threads.0, threads.1]
+                .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+            (recorded, before, after)
         });
-        Backtest::of(recording, &before, &after, assumed)
+        Backtest::of(&self, recorded.as_ref().unwrap_or(&before), [&before, &after], assumed)
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct Outcome {
     is_dropped: bool,
     /// Milliseconds that it and its steps were queued before their first attempts.
     waited: u64,
+    /// Milliseconds from its fire to its end.
+    took: u64,
 }
 
 /// The runs of one task, in the order of their events.
@@ -53,14 +55,27 @@ pub struct Totals {
     pub mean_wait_ms: u64,
     /// The longest such time.
     pub longest_wait_ms: u64,
+    /// The mean time from the fire to the end, of the runs that have ended.
+    pub mean_time_ms: u64,
+    /// The runs that have not ended.
+    pub unfinished: u64,
 }
 
 impl TaskOutcomes {
     pub(super) fn totals(&self) -> Totals {
         let count = |test: fn(&Outcome) -> bool| self.runs.iter().filter(|it| test(it)).count() as u64;
         let (runs, waits) = (count(|it| it.status != Status::Skipped), self.runs.iter().map(|it| it.waited));
+        let unfinished = count(|it| !it.status.is_final());
         Totals {
             runs,
+            unfinished,
+            mean_time_ms: self
+                .runs
+                .iter()
+                .map(|it| it.took)
+                .sum::<u64>()
+                .checked_div(runs - unfinished)
+                .unwrap_or(0),
             skipped: count(|it| it.is_dropped),
             failed: count(|it| it.status.is_failure()),
             missed_deadlines: self.missed_deadlines,
@@ -102,6 +117,7 @@ impl Outcomes {
                     is_from_schedule: matches!(occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_)),
                     is_dropped: reason.is_some_and(|reason| reason.drops_work()),
                     waited: 0,
+                    took: 0,
                 });
             }
             Event::TaskStarted { .. } => Status::Running,
@@ -117,6 +133,7 @@ impl Outcomes {
         run.waited += queued_at.take().map_or(0, |since| at.since(since).0);
         if !id.is_step() {
             run.status = status;
+            run.took = if status.is_final() { at.since(run.fired_at).0 } else { 0 };
             run.started_at = run.started_at.or((status == Status::Running).then_some(at));
         }
         if status.is_final() {

@@ -202,11 +202,7 @@ impl<'a> Replay<'a> {
                 self.set_or_note(subject, value(*subject));
             }
         }
-        // A task that is recorded as created later is created then.
-        tasks.retain(|subject| {
-            value(*subject).is_some()
-                || !state.values.contains_key(*subject) && self.proposal.contains_key(*subject)
-        });
+        tasks.retain(|subject| value(*subject).is_some() || self.proposal.contains_key(*subject));
         // Each round creates the tasks whose predecessors exist.
         let mut count = usize::MAX;
         while std::mem::replace(&mut count, tasks.len()) > tasks.len() {
@@ -217,13 +213,7 @@ impl<'a> Replay<'a> {
 
     fn take(&mut self, input: &Input) {
         match input {
-            // The proposal applies from the creation of a task on.
-            Input::Set(subject, value) if self.proposal.contains_key(subject) => {
-                let is_missing = matches!(subject, Subject::Task(id) if self.cluster.leader.replica().task(TENANT, *id).is_none());
-                if is_missing && value.is_some() {
-                    self.set_or_note(subject, value.as_ref());
-                }
-            }
+            Input::Set(subject, _) if self.proposal.contains_key(subject) => {}
             Input::Set(subject, value) => self.set_or_note(subject, value.as_ref()),
             Input::Request(command, request) => {
                 if let Request::PauseTask { task, .. } | Request::ResumeTask { task } = **request {
@@ -255,13 +245,7 @@ impl<'a> Replay<'a> {
     fn set(&mut self, subject: &Subject, recorded: Option<&Saved>) -> Result<(), String> {
         let value = match (self.proposal.get(subject), recorded) {
             (Some(proposed), _) => proposed.clone(),
-            (_, Some(Saved::Task(task))) => Proposed::Task(
-                Box::new(task.definition.open_definition().map_err(|error| error.to_string())?),
-                None,
-            ),
-            (_, Some(Saved::Calendar(calendar))) => Proposed::Calendar((**calendar).clone()),
-            (_, Some(Saved::Limit(capacity, rate))) => Proposed::Limit(*capacity, *rate),
-            _ => Proposed::Deleted,
+            (None, recorded) => recorded.map_or(Ok(Proposed::Deleted), Proposed::of)?,
         };
         let exists = self.cluster.leader.replica().saved(TENANT, subject).is_some();
         let request = match (subject.clone(), value) {
@@ -333,8 +317,8 @@ impl<'a> Replay<'a> {
             let was_paused = recording.was_paused.get(&task).filter(|_| now == recording.from).copied();
             let has_finished =
                 next.is_none() && rules.timing != Timing::Unscheduled || definition.max_runs == Some(0);
-            let paused =
-                is_paused.or(was_paused).unwrap_or(saved.is_some_and(|it| it.is_paused)) || has_finished;
+            let paused = is_paused.or(was_paused).unwrap_or(saved.or(current).is_some_and(|it| it.is_paused))
+                || has_finished;
             // A finished task can still be started manually, and be the predecessor of others.
             let next =
                 next.or(

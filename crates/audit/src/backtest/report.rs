@@ -23,7 +23,7 @@ pub struct Backtest {
     pub tasks: Vec<TaskDifference>,
     /// The pools whose use differs.
     pub pools: Vec<PoolUse>,
-    /// How well the replay without the change matches the history.
+    /// How well a replay with the recorded changes matches the history.
     pub fidelity: Fidelity,
     /// What the replays assume.
     pub assumptions: Vec<String>,
@@ -152,7 +152,12 @@ fn difference(task: TaskId, name: &str, replays: [&Outcomes; 2]) -> Option<TaskD
 }
 
 impl Backtest {
-    pub(super) fn of(recording: &Recording, before: &Replay<'_>, after: &Replay<'_>, assumed: Span) -> Self {
+    pub(super) fn of(
+        recording: &Recording,
+        recorded: &Replay<'_>,
+        [before, after]: [&Replay<'_>; 2],
+        assumed: Span,
+    ) -> Self {
         let mut names = before.names.clone();
         names.extend(after.names.clone());
         let mut tasks: Vec<_> = names
@@ -177,6 +182,7 @@ impl Backtest {
                 },
             );
         let mut assumptions = vec![
+"today's tasks and settings, without and with the change, apply for the whole time".to_owned(),
             "an execution takes as long, and fails as often, as the recorded one of its task that is nearest in time".to_owned(),
             "no other tenant uses the nodes, no quota applies, and nothing is running at the start".to_owned(),
             "today's nodes and hosts are always up, and a queue's workers take as many jobs at once as they ever did".to_owned(),
@@ -201,7 +207,7 @@ impl Backtest {
             to: to.to_string(),
             tasks,
             pools: pools.collect(),
-            fidelity: fidelity(&recording.outcomes, &before.outcomes),
+            fidelity: fidelity(&recording.outcomes, &recorded.outcomes),
             assumptions,
             not_replayed,
             refused: after.refused.difference(&before.refused).cloned().collect(),

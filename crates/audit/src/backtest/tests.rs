@@ -363,3 +363,15 @@ fn a_new_task_takes_the_assumed_time_and_an_invalid_one_is_refused() {
     let backtest = record(0, &tasks()).backtest(&proposing(hog("none")), Span::minutes(15));
     assert!(backtest.refused[0].starts_with("task `hog`"), "{backtest:?}");
 }
+
+#[test]
+fn a_setting_that_has_changed_since_has_its_current_value_for_the_whole_time() {
+    let mut recording = record(0, &tasks());
+    for (_, input) in &mut recording.inputs {
+        if let recording::Input::Set(Subject::Limit(_), value) = input {
+            *value = Some(Saved::Limit(2, None));
+        }
+    }
+    let backtest = recording.backtest(&proposing(reindex("20 * * * *")), Span::minutes(1));
+    assert!(backtest.tasks[0].task == "payroll" && backtest.tasks[0].is_worse(), "{backtest:?}");
+}

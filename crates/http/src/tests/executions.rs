@@ -49,7 +49,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
         "id": running["id"], "task_id": task["id"], "task_name": task["name"],
         "run_id": running["id"], "task_version": 1, "tenant": "acme", "trigger": "schedule",
         "status": "succeeded", "scheduled_at": at(60_000), "fired_at": at(60_250), "started_at": at(60_250),
-        "finished_at": at(61_250), "lateness_ms": 250, "clock_ahead_ms": null, "attempt": 1,
+        "finished_at": at(61_250), "lateness_ms": 250, "start_delay_ms": 250, "clock_ahead_ms": null, "attempt": 1,
         "attempts": [{ "number": 1, "worker": "node-1", "started_at": at(61_250), "finished_at": at(61_250),
                        "outcome": "succeeded", "failure": null, "error": null,
                        "cpu_seconds": null, "peak_memory_bytes": null }],

@@ -4,6 +4,7 @@
 //! sequence of its first event. Invariant: an undo passes the checks of the requests that it stands for.
 
 mod history;
+mod reverting;
 mod suppressed;
 mod undo;
 mod values;

@@ -4,12 +4,14 @@
 //! therefore harmless.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::change::{Saved, SavedTask, Subject};
 use escapement_domain::command::{Idempotency, Request};
+use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
@@ -20,10 +22,11 @@ use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::timestamp::{Span, Timestamp};
 
+use super::history::undo_prefix;
 use super::{Change, ChangePart, ChangeService};
 use crate::caller::{Caller, Consistency, fingerprint};
 use crate::error::ServiceError;
-use crate::read_models::ExecutionQuery;
+use crate::read_models::{ExecutionQuery, Mark};
 
 /// The occurrences of one task that are examined.
 const EXAMINED_MAX: usize = 1_000_000;
@@ -52,6 +55,15 @@ struct Affected {
     changed_at: Timestamp,
     /// The instants that wait in its backfills.
     pending: BTreeSet<Timestamp>,
+}
+
+/// What has happened since a change.
+#[derive(Default)]
+struct Sequel {
+    /// When each of its parts was first undone.
+    undone_at: BTreeMap<Subject, Timestamp>,
+    /// The tasks that were created, by name. One may have stood in for a deleted task.
+    created: BTreeMap<String, Vec<TaskId>>,
 }
 
 type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
@@ -98,8 +110,8 @@ fn timetable(
 ) -> Option<(String, Timetable)> {
     let definition = task.definition.open_definition().ok()?;
     let rules = Rules::of(&definition);
-    // A monitor's job runs elsewhere, whatever its task says.
-    if grace_of(&rules).is_some() || rules.max_runs.is_some_and(|most| task.lineage.runs >= most) {
+    // A monitor's job runs elsewhere, and a task with `max_runs` has its missing runs later.
+    if grace_of(&rules).is_some() || rules.max_runs.is_some() {
         return None;
     }
     let named = rules.calendars.iter().filter_map(|name| calendars.get(name).cloned()).collect();
@@ -162,15 +174,34 @@ impl<'a> ChangeService<'a> {
                 }
             }
             let mut found = Vec::new();
-            for task in tasks {
+            let sequel = service.change_service().sequel_of(tenant, change.id)?;
+            for mut task in tasks {
                 let part = change
                     .parts
                     .binary_search_by(|part| part.subject.cmp(&Subject::Task(task.id)))
                     .ok()
                     .map(|at| &change.parts[at]);
-                let range = (change.at.plus(Span(1)), if is_reverted { task.changed_at } else { now });
+                service.change_service().recall_definition(tenant, change.id, &mut task)?;
+                let of_calendars = || {
+                    sequel
+                        .undone_at
+                        .iter()
+                        .find(|(it, _)| matches!(it, Subject::Calendar(_)))
+                        .map(|(_, at)| at)
+                };
+                let undone_at = if part.is_some() {
+                    sequel.undone_at.get(&Subject::Task(task.id))
+                } else {
+                    of_calendars()
+                };
+                let range = (
+                    change.at.plus(Span(1)),
+                    if is_reverted { undone_at.copied().unwrap_or(task.changed_at) } else { now },
+                );
                 let Some((name, mut instants)) = lacking(&task, part, &calendars, range) else { continue };
-                service.change_service().remove_executed(tenant, task.id, &mut instants)?;
+                for namesake in sequel.created.get(&name).into_iter().flatten().chain([&task.id]) {
+                    service.change_service().remove_executed(tenant, *namesake, &mut instants)?;
+                }
                 let has_more = instants.len() > BACKFILL_INSTANTS_MAX;
                 instants.truncate(BACKFILL_INSTANTS_MAX);
                 found.extend((!instants.is_empty()).then_some(SuppressedOccurrences {
@@ -184,6 +215,39 @@ impl<'a> ChangeService<'a> {
             Ok(found)
         };
         self.offload(caller.tenant(), find).await
+    }
+
+    fn sequel_of(self, tenant: TenantId, change: u64) -> Result<Sequel, ServiceError> {
+        let (mut sequel, undo) = (Sequel::default(), format!("{}{change}-", undo_prefix()));
+        self.each_marked(tenant, &Mark::Change, change..u64::MAX, false, &mut |record| {
+            if let Some(subject) =
+                Subject::changed_by(&record).filter(|_| record.header.correlation_id.starts_with(&undo))
+            {
+                sequel.undone_at.entry(subject).or_insert(record.header.at);
+            }
+            if let Event::TaskCreated { task, definition, .. } = &record.event {
+                sequel.created.entry(definition.header()?.name.to_owned()).or_default().push(*task);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(sequel)
+    }
+
+    /// A pause or a calendar has suppressed the occurrences of the schedule that the task had then.
+    fn recall_definition(
+        self,
+        tenant: TenantId,
+        change: u64,
+        task: &mut Affected,
+    ) -> Result<(), ServiceError> {
+        let Some(Saved::Task(current)) = &mut task.current else { return Ok(()) };
+        let is_definition =
+            |event: &Event| matches!(event, Event::TaskCreated { .. } | Event::TaskUpdated { .. });
+        let record = self.latest_change_of(tenant, Subject::Task(task.id), change, is_definition)?;
+        if let Some((_, Some(Saved::Task(then)))) = record.and_then(|it| Subject::set_by(&it.event)) {
+            current.definition = then.definition;
+        }
+        Ok(())
     }
 
     fn remove_executed(
@@ -221,7 +285,11 @@ impl<'a> ChangeService<'a> {
     ) -> Result<(), ServiceError> {
         let (task, instants) = (occurrences.task, occurrences.instants.clone());
         // Concurrent requests find the same instants, and must start one backfill.
-        let key = format!("undo {change} {task} {}", instants.first().map_or(0, |first| first.0));
+        let key = format!(
+            "undo {change} {task} {} {}",
+            instants.first().map_or(0, |first| first.0),
+            instants.len()
+        );
         let idempotency = Some(Idempotency { digest: fingerprint("", &[&key]), key: key.into() });
         let intent = Intent::OfTask(task, Request::Backfill { task, instants, concurrency: 1 });
         self.task_service().operate(&Caller { idempotency, ..caller.clone() }, task, intent).await?;

@@ -152,7 +152,7 @@ impl ChangeService<'_> {
         Some(NotificationInput { rule: serde_json::from_str(rule.text()?).ok()?, ways })
     }
 
-    /// Whether two values mean the same. Their encryption, and the author of a task, may differ.
+    /// Whether two values mean the same. Their encryption, the author of a task and a hook's credentials may differ.
     pub(super) fn are_same(self, tenant: &str, subject: &Subject, values: [Option<&Saved>; 2]) -> bool {
         let same_text = |one, other| {
             one == other
@@ -169,9 +169,7 @@ impl ChangeService<'_> {
             [Some(Saved::Notification(rule, one)), Some(Saved::Notification(other_rule, other))] => {
                 rule == other_rule && same_text(one, other)
             }
-            [Some(Saved::Hook(hook, one)), Some(Saved::Hook(other_hook, other))] => {
-                hook == other_hook && same_text(&one.encrypted, &other.encrypted)
-            }
+            [Some(Saved::Hook(one, _)), Some(Saved::Hook(other, _))] => one == other,
             [Some(Saved::Grant(one)), Some(Saved::Grant(other))] => {
                 (&one.subject, &one.role, &one.labels) == (&other.subject, &other.role, &other.labels)
             }

@@ -36,8 +36,11 @@ impl Tracer<'_> {
                 notes.extend(self.about(run.as_ref().unwrap_or(&holder), true)?);
             }
             notes.extend(self.change_of_limit(period)?);
-            if position == 0 {
-                notes.extend(self.about(row, period.reason == "running" && !row.id.is_step())?);
+            let is_running = period.reason == "running";
+            if let Some(run) = period.run.filter(|_| is_running) {
+                notes.extend(self.readable(run)?.map(|run| self.about(&run, true)).transpose()?.flatten());
+            } else if position == 0 {
+                notes.extend(self.about(row, is_running && !row.id.is_step())?);
             }
             period.notes = notes.into_iter().filter(|note| seen.insert(note.clone())).collect();
         }

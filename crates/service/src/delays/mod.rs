@@ -69,6 +69,8 @@ pub struct Period {
     pub notes: Vec<String>,
     /// The pool or limit that it waited for.
     limit: Option<ConcurrencyLimit>,
+    /// The called or earlier task's run in which it lies.
+    run: Option<ExecutionId>,
 }
 
 impl Period {

@@ -2,12 +2,13 @@
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::event::{Event, ReleaseCause};
+use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::DELAY_MIN;
 use super::tracer::Tracer;
@@ -17,6 +18,8 @@ use crate::read_models::ExecutionRow;
 
 /// The events of a task that are read at once.
 const PAGE: usize = 256;
+/// A result that arrives later than this was held up.
+const REPORT_DELAY_MAX: Span = Span::seconds(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -29,6 +32,8 @@ pub(super) enum Phase {
     BackOff,
     /// Its back-off is over, and no leader has queued it.
     Overdue,
+    /// Its last attempt has ended on its worker.
+    Unreported,
     Ended,
     Unknown,
 }
@@ -54,7 +59,8 @@ fn from_events(records: &[Record]) -> Vec<(Timestamp, Phase)> {
                 if cause.lost_token().is_some() =>
             {
                 if let Phase::Running(detail) = last {
-                    *last = Phase::Lost(format!("{detail}, which was lost"));
+                    *last =
+                        Phase::Lost(format!("{detail}, until that was lost and the cluster had noticed it"));
                 }
             }
             _ => {}
@@ -126,7 +132,17 @@ impl Tracer<'_> {
         let records = records.filter(|records| {
             records.first().is_some_and(|it| matches!(it.event, Event::TaskScheduled { .. }))
         });
-        let starts = records.map_or_else(|| from_row(row, from), |records| from_events(&records));
+        let mut starts = records.map_or_else(|| from_row(row, from), |records| from_events(&records));
+        let worker_end = row
+            .attempts
+            .last()
+            .and_then(|it| it.finished_at)
+            .filter(|_| !is_lent && matches!(row.status, Status::Succeeded | Status::Failed));
+        if let Some(at) = worker_end.filter(|at| end.since(*at) >= REPORT_DELAY_MAX)
+            && let Some(position) = starts.iter().rposition(|(_, phase)| matches!(phase, Phase::Running(_)))
+        {
+            starts.insert(position + 1, (at, Phase::Unreported));
+        }
         let ends = starts.iter().skip(1).map(|(at, _)| *at).chain([end]).collect::<Vec<_>>();
         let phases = starts.into_iter().zip(ends).map(|((_, phase), to)| {
             let to = to.min(end).max(from);

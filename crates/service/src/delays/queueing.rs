@@ -112,7 +112,11 @@ impl Tracer<'_> {
         }
         names.extend((names.len() < holders.len()).then(|| "an execution that you cannot read".to_owned()));
         if !names.is_empty() {
-            let verb = if matches!(period.reason, "overlap" | "max_concurrent") { ":" } else { ", held by" };
+            let verb = match period.reason {
+                "overlap" => ", last for",
+                "max_concurrent" => ":",
+                _ => ", held by",
+            };
             period.detail = format!("{}{verb} {}", period.detail, names.join(", "));
         }
         Ok(period)

@@ -113,19 +113,28 @@ impl<'a> Tracer<'a> {
         };
         let deadline =
             past_deadline.map(|by| format!(" and missed its deadline by {}", by.rough())).unwrap_or_default();
+        let error = row
+            .attempts
+            .last()
+            .and_then(|it| it.error.as_deref()?.lines().next())
+            .filter(|_| row.status.is_failure());
+        let failure = error.map(|error| format!("; it failed: {error}")).unwrap_or_default();
         Ok(DelayExplanation {
-            summary: format!("{label} {start}{deadline}"),
+            summary: format!("{label} {start}{deadline}{failure}"),
             start_delay,
             past_deadline,
             periods,
         })
     }
 
-    /// `payroll#88`, or `release/test (env=dev)` for a step.
+    /// `payroll#88`, or `release#7/test (env=dev)` for a step.
     pub(super) fn label(&self, row: &ExecutionRow) -> String {
         let task = self.task_name(row.task);
         match (step_label(row), row.number) {
-            (Some(step), _) => format!("{task}/{step}"),
+            (Some(step), _) => {
+                let number = self.readable(row.run()).ok().flatten().and_then(|run| run.number);
+                format!("{task}{}/{step}", number.map(|it| format!("#{it}")).unwrap_or_default())
+            }
             (None, Some(number)) => format!("{task}#{number}"),
             (None, None) => task,
         }
@@ -215,7 +224,7 @@ impl<'a> Tracer<'a> {
                 _ if is_approval => period("approval", "waited for an approval"),
                 Phase::Held(earlier) => {
                     let period =
-                        Period::new("overlap", "waited for an earlier execution of its task", from, to);
+                        Period::new("overlap", "waited for earlier executions of its task", from, to);
                     vec![self.held_by(period, earlier.as_slice())?]
                 }
                 Phase::Queued => self.queueing(row, rules.as_deref(), from, to)?,
@@ -239,6 +248,9 @@ impl<'a> Tracer<'a> {
                     "outage",
                     "was not retried, because the cluster was down, had no leader, or was behind",
                 ),
+                Phase::Unreported => {
+                    period("outage", "had ended, but the cluster was down or out of its host's reach")
+                }
                 Phase::Ended => period("ended", "had ended, until somebody retried it"),
                 Phase::Unknown => period("unknown", "waited for a reason that was not recorded"),
             });
@@ -262,6 +274,7 @@ impl<'a> Tracer<'a> {
             for mut period in self.after_fire(&row)? {
                 period.step =
                     Some(period.step.map_or_else(|| name.clone(), |inner| format!("{name}/{inner}")));
+                period.run = period.run.or((!row.id.is_step()).then_some(row.id));
                 periods.push(period);
             }
             from = row.finished_at.unwrap_or(self.now);

@@ -201,7 +201,7 @@ impl<'a> HookService<'a> {
         serde_json::from_str(&text).map_err(|_| "the hook's credentials are damaged".to_owned())
     }
 
-    /// Gives a hook an earlier definition, URL and secret.
+    /// Gives a hook an earlier definition. Only a deleted one gets its earlier URL, which may have been revoked for a reason.
     pub(crate) async fn restore_hook(
         self,
         caller: &Caller,
@@ -210,12 +210,20 @@ impl<'a> HookService<'a> {
         credentials: &str,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageHooks)?;
-        let credentials: Credentials = serde_json::from_str(credentials)
+        let mut credentials: Credentials = serde_json::from_str(credentials)
             .map_err(|_| ServiceError::internal("a hook's credentials are damaged"))?;
+        let before = self.find(caller, name);
+        if let Some(stored) = &before {
+            let current = self
+                .credentials(caller.tenant(), name, stored)
+                .map_err(|reason| ServiceError::Unprepared { reason })?;
+            let secret = if stored.hook.verify == hook.verify { current.secret } else { credentials.secret };
+            credentials = Credentials { key: current.key, secret };
+        }
         if credentials.secret.as_deref().and_then(referenced_secret).is_some() {
             caller.may(Permission::ManageSecrets)?;
         }
-        self.store(caller, name, hook, &credentials, self.find(caller, name).as_ref()).await
+        self.store(caller, name, hook, &credentials, before.as_ref()).await
     }
 
     fn fresh_key(self) -> String {

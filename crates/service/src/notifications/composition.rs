@@ -156,7 +156,7 @@ impl NotificationService<'_> {
             self.add_details(caller, subject, position < SUBJECTS_WITH_OUTPUT).await;
         }
         if [LATE, OVERDUE].contains(&&*message.event) {
-            for subject in message.subjects.iter_mut().take(SUBJECTS_WITH_OUTPUT) {
+            for subject in &mut message.subjects {
                 self.add_first_cause(caller, subject).await;
             }
         }

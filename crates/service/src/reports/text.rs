@@ -6,6 +6,8 @@ use super::{Report, format_duration, runs};
 
 /// Maximum number of tasks listed individually.
 const TASKS: usize = 20;
+/// A shorter start delay is not mentioned.
+const START_DELAY_MIN_MS: u64 = 1_000;
 
 impl Report {
     /// The report as text.
@@ -22,7 +24,12 @@ impl Report {
             let name = name.clone().unwrap_or_else(|| task.to_string());
             let took = format_duration(metrics.duration().map(|duration| duration.p50));
             let took = if took.is_empty() { took } else { format!("; median duration {took}") };
-            let _ = writeln!(text, "{name}: {}, {} failed{took}", runs(metrics), metrics.failed());
+            let delay =
+                metrics.start_delay().map(|delay| delay.p99).filter(|delay| *delay >= START_DELAY_MIN_MS);
+            let delay = delay
+                .map(|delay| format!("; start delay p99 {}", format_duration(Some(delay))))
+                .unwrap_or_default();
+            let _ = writeln!(text, "{name}: {}, {} failed{took}{delay}", runs(metrics), metrics.failed());
         }
         if self.now.tasks.len() > TASKS {
             let _ = writeln!(text, "and {} more tasks", self.now.tasks.len() - TASKS);

@@ -60,7 +60,10 @@ fn all_changes_are_made_by_one_command() {
     world.create(2, &manual(), None);
     change(&mut world, vec![create(3), update(1, &after(&[3], AllDone), Some(true)), delete(2)])
         .expect("made");
-    assert_eq!(world.names(), ["TaskCreated", "TaskUpdated", "TaskPaused", "TaskDeleted"]);
+    assert_eq!(
+        world.names(),
+        ["TaskCreated", "PreviousValueKept", "TaskUpdated", "TaskPaused", "PreviousValueKept", "TaskDeleted"]
+    );
     assert_eq!(world.task(kept).phase(), Phase::Paused);
 }
 

@@ -106,7 +106,7 @@ fn a_changed_rate_counts_recent_starts_and_a_removed_one_blocks_nothing() {
         put(&mut world, mail(), per_second(2));
         assert_eq!(world.names(), [""; 0]);
         put(&mut world, mail(), per_second(3));
-        assert_eq!(world.names(), ["LimitPut", "TaskStarted"]);
+        assert_eq!(world.names(), ["PreviousValueKept", "LimitPut", "TaskStarted"]);
         world.client(removal).expect("removed");
         assert_eq!((started(&world), world.replica.queue().next_renewal()), (6, None));
     }

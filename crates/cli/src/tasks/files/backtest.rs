@@ -190,19 +190,23 @@ async fn download(state: SchedulingState, from: Timestamp, client: &Client) -> R
 
 fn findings(TaskDifference { task, before, after, .. }: &TaskDifference) -> Vec<String> {
     let total = after.runs + after.skipped;
-    let missed = (after.missed_deadlines != before.missed_deadlines).then(|| {
-        format!(
-            "With this change, `{task}` misses its deadline in {} of {total} runs, instead of {}.",
-            after.missed_deadlines, before.missed_deadlines
-        )
-    });
-    let skipped = (after.skipped != before.skipped).then(|| {
-        format!(
-            "With this change, `{task}` skips {} of {total} occurrences, instead of {}.",
-            after.skipped, before.skipped
-        )
-    });
-    missed.into_iter().chain(skipped).collect()
+    let counts = [
+        ("misses its deadline in", before.missed_deadlines, after.missed_deadlines),
+        ("skips", before.skipped, after.skipped),
+        ("fails in", before.failed, after.failed),
+        // One may be running at the end.
+        (
+            "does not finish",
+            before.unfinished,
+            if after.unfinished > before.unfinished + 1 { after.unfinished } else { before.unfinished },
+        ),
+    ];
+    let changed = counts.into_iter().filter(|(_, before, after)| before != after);
+    changed
+        .map(|(what, before, after)| {
+            format!("With this change, `{task}` {what} {after} of {total} runs, instead of {before}.")
+        })
+        .collect()
 }
 
 fn report(backtest: &Backtest) -> String {
@@ -223,7 +227,7 @@ fn report(backtest: &Backtest) -> String {
         ">SKIPPED",
         ">FAILED",
         ">MISSED DEADLINES",
-        ">MEAN WAIT",
+        ">MEAN TIME",
         ">LONGEST WAIT",
     ]);
     for TaskDifference { task, before, after, appeared, disappeared, .. } in &backtest.tasks {
@@ -237,7 +241,7 @@ fn report(backtest: &Backtest) -> String {
             count(before.skipped, after.skipped),
             count(before.failed, after.failed),
             count(before.missed_deadlines, after.missed_deadlines),
-            time(before.mean_wait_ms, after.mean_wait_ms),
+            time(before.mean_time_ms, after.mean_time_ms),
             time(before.longest_wait_ms, after.longest_wait_ms),
         ]);
     }

@@ -296,7 +296,7 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     let (end, _) =
         finish(host.path(), ContainerAction { junit: Some("*.xml".into()), ..container(report) }).await;
     assert!(
-        matches!(&end, AttemptEnd::Failed(it) if it.failed_items.as_deref() == Some(r#"["a"]"#)),
+        matches!(&end, AttemptEnd::Failed(it) if it.failed_items.as_deref().map(str::trim_end) == Some(r#"["a"]"#)),
         "{end:?}"
     );
     let timeout = Span::seconds(3);

@@ -137,6 +137,15 @@ impl Replica {
         ids.into_iter().filter_map(|id| Some(self.candidate(self.execution(id)?, &reserved))).collect()
     }
 
+    fn is_clean_up(&self, open: &Execution) -> bool {
+        let run = parent_of(open).and_then(|run| self.workflow_run(run));
+        let mut steps = run.iter().flat_map(|run| run.steps.iter().zip(&run.plan.steps));
+        let is_own = |id: &ExecutionId| {
+            *id == open.id || self.execution(*id).and_then(|it| it.callee()) == Some(open.id)
+        };
+        steps.any(|(state, planned)| planned.step.is_finally && state.open.iter().any(is_own))
+    }
+
     fn deadlock(&self, tenant: TenantId, runs: &[ExecutionId]) -> Option<Deadlock> {
         let mut candidates = self.candidates(tenant, runs);
         let blockers = (0..ROUNDS_MAX).find_map(|_| {
@@ -149,7 +158,11 @@ impl Replica {
         let cycle = walk(walk(candidates.first()?.open.id).nth(candidates.len())?).take(candidates.len());
         let waiting = cycle.filter_map(|id| {
             let open = self.execution(id)?;
-            Some((open.turn, Deadlock { run: parent_of(open)?, resource: blockers.get(&id)?.1.clone()? }))
+            // A clean-up gives way only to another.
+            Some((
+                (!self.is_clean_up(open), open.turn),
+                Deadlock { run: parent_of(open)?, resource: blockers.get(&id)?.1.clone()? },
+            ))
         });
         waiting.max_by_key(|(turn, _)| *turn).map(|(_, deadlock)| deadlock)
     }
