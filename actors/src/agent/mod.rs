@@ -125,6 +125,7 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
                 }
                 match session.admit(response.admission.as_ref(), sent) {
                     Standing::Refused(other) => {
+                        supervisors.yield_to_other_instance();
                         return format!(
                             "it already runs as {other}, and this data directory has the same key"
                         );

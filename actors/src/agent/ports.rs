@@ -1,6 +1,7 @@
 //! The sides of an agent: the cluster, the supervisors of its attempts, and the ledger of its loans.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::agent::AgentEnd;
@@ -87,6 +88,12 @@ pub trait Supervisors: Send + Sync + 'static {
     fn description(&self) -> String {
         "an unnamed process".into()
     }
+    /// What attempts are waiting for on the host, or that they no longer are.
+    fn waits(&self) -> Vec<(AttemptId, Arc<str>)> {
+        Vec::new()
+    }
+    /// Another instance serves the agent. Attempts that it shares with this one are no longer listed, so that they are not killed.
+    fn yield_to_other_instance(&self) {}
 }
 
 /// An attempt in the journal.

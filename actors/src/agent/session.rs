@@ -28,6 +28,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Ends in one request. Each may have a long result.
 const ENDS_PER_REQUEST_MAX: usize = 8;
+const WAITS_PER_REQUEST_MAX: usize = 128;
 
 /// What the last response said about an attempt.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +60,9 @@ pub(super) struct Session {
     declined: BTreeMap<AttemptId, AgentEnd>,
     /// Attempts whose spool cannot be read, with the position up to which it was uploaded.
     unreadable: BTreeMap<AttemptId, Position>,
+    /// The waits that the cluster has, and those in the last request.
+    reported_waits: BTreeMap<AttemptId, Arc<str>>,
+    sent_waits: Vec<(AttemptId, Arc<str>)>,
     /// Whether the next request must be answered at once.
     is_urgent: bool,
 }
@@ -77,6 +81,8 @@ impl Session {
             overdue,
             declined,
             unreadable,
+            reported_waits: BTreeMap::new(),
+            sent_waits: Vec::new(),
             is_urgent: true,
         }
     }
@@ -104,7 +110,16 @@ impl Session {
 
     pub(super) fn has_news(&self) -> bool {
         self.loans.has_news()
+            || !self.new_waits().is_empty()
             || self.supervisors.attempts().iter().any(|local| local.end.is_some() || self.has_upload(local))
+    }
+
+    fn new_waits(&self) -> Vec<(AttemptId, Arc<str>)> {
+        let waits = self.supervisors.waits().into_iter();
+        waits
+            .filter(|(id, wait)| self.reported_waits.get(id) != Some(wait))
+            .take(WAITS_PER_REQUEST_MAX)
+            .collect()
     }
 
     fn has_upload(&self, local: &LocalAttempt) -> bool {
@@ -117,7 +132,9 @@ impl Session {
     pub(super) fn request(&mut self, report: AgentReport) -> HostRequest {
         let mut instance = self.instance.report();
         self.loans.add_starts(&mut instance);
+        self.sent_waits = self.new_waits();
         let mut request = HostRequest::from(self.sync_request(report));
+        request.waits.clone_from(&self.sent_waits);
         request.instance = Some(instance);
         request.accepts = self.offers.iter().filter(|(_, it)| it.is_accepting).map(|(id, _)| *id).collect();
         let running = self.supervisors.attempts().into_iter().filter(|local| local.end.is_none());
@@ -142,6 +159,7 @@ impl Session {
     fn sync_request(&mut self, report: AgentReport) -> SyncRequest {
         let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
         let mut is_urgent = self.is_urgent || !self.declined.is_empty() || self.loans.has_news();
+        is_urgent |= !self.sent_waits.is_empty();
         let mut attempts: Vec<AttemptReport> = self.declined.iter().map(declined).collect();
         // Each reported start opens an execution, so a long backlog is reported no faster than it ends.
         let mut outcomes_max = LENT_OUTCOMES_PER_REQUEST_MAX;
@@ -257,6 +275,8 @@ impl Session {
         }
         self.stopping.retain(|id| journal.contains(id));
         self.unreadable.retain(|id, _| journal.contains(id));
+        self.reported_waits.extend(self.sent_waits.drain(..));
+        self.reported_waits.retain(|id, _| journal.contains(id));
         self.overdue.retain(|id, _| journal.contains(id));
         self.offers.retain(|id, _| self.known.contains_key(id));
         let admission = admission.filter(|admission| admission.standing == Standing::Current);

@@ -20,7 +20,7 @@ use super::settings::host_name;
 /// The key of an agent that has joined.
 pub(crate) const KEY_FILE: &str = "agent.key";
 /// The key while the cluster has not confirmed it.
-const PENDING_KEY_FILE: &str = "agent.key.pending";
+pub(crate) const PENDING_KEY_FILE: &str = "agent.key.pending";
 /// Earlier releases read the key's file whole, so its checksum has a file of its own.
 const CHECKSUM_FILE: &str = "agent.key.checksum";
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);

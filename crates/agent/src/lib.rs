@@ -1,5 +1,5 @@
-//! The process around an agent: its options, its key, its connection to the cluster, and the supervisors of its
-//! attempts. A node that is a host uses the same supervisors, and every node uses `allocator` and `service_manager`.
+//! The process around an agent: its options, its key, its connection to the cluster, and the supervisors or
+//! Kubernetes Jobs of its attempts. A node that is a host uses the same supervisors, and every node uses `allocator` and `service_manager`.
 //!
 //! Does not contain: when an attempt starts, is extended or is killed, which [`escapement_actors::agent`] decides.
 //!
@@ -12,6 +12,7 @@ mod downloads;
 mod inputs;
 mod joining;
 mod journal;
+mod kubernetes;
 mod ledger;
 mod options;
 mod origin;

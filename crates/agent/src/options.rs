@@ -16,6 +16,7 @@ use escapement_executor::{
 use reqwest::Url;
 use serde::Deserialize;
 
+use super::kubernetes::KubernetesSettings;
 use super::settings::HostSettings;
 
 /// Default number of concurrent attempts.
@@ -89,6 +90,7 @@ struct File {
     join_file: Option<PathBuf>,
     name: Option<String>,
     execution: Execution,
+    kubernetes: Option<KubernetesSettings>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -128,6 +130,7 @@ pub(crate) struct AgentConfig {
     /// They are not in `settings` yet, where they belong to the tenant of the agent's key.
     pub(crate) users: Vec<ProgramUser>,
     pub(crate) settings: HostSettings,
+    pub(crate) kubernetes: Option<KubernetesSettings>,
 }
 
 impl File {
@@ -137,7 +140,7 @@ impl File {
             .map_err(|error| Failure::stopped(format!("{}: {error}", path.display())))?;
         let directory = path.parent().unwrap_or(Path::new("."));
         let paths = [&mut file.ca_file, &mut file.data, &mut file.join_file, &mut file.execution.ca_file];
-        for path in paths.into_iter().flatten() {
+        for path in paths.into_iter().chain(file.kubernetes.as_mut().map(|it| &mut it.kubeconfig)).flatten() {
             *path = directory.join(&*path);
         }
         Ok(file)
@@ -173,6 +176,9 @@ impl RunOptions {
             |text| ProgramUser::any(text).ok_or_else(|| format!("`{text}` is not a user name or UID:GID")),
         )?;
         let mut settings = self.settings(&file.execution, variables)?;
+        if let Some(kubernetes) = &file.kubernetes {
+            kubernetes.check().and_then(|()| check_only_jobs(&settings, &users)).map_err(Failure::Usage)?;
+        }
         let data = self.data.or(file.data).ok_or_else(|| missing("--data", "data"))?;
         let join_file = self.join_file.or(file.join_file);
         // A supervisor has another working directory.
@@ -186,6 +192,7 @@ impl RunOptions {
             name: self.name.or(file.name),
             users,
             settings,
+            kubernetes: file.kubernetes,
         })
     }
 
@@ -277,6 +284,22 @@ impl RunOptions {
     }
 }
 
+/// An agent with a `[kubernetes]` section starts nothing on its own machine.
+fn check_only_jobs(settings: &HostSettings, users: &[ProgramUser]) -> Result<(), String> {
+    let rules = &settings.programs;
+    let keys = [
+        ("process_allow", rules.policy != ProcessPolicy::Listed(Vec::new())),
+        ("process_users", !users.is_empty()),
+        ("http", settings.http),
+        ("container_engine", rules.containers.engine.is_some()),
+        ("sandbox", rules.files.sandbox.is_some()),
+    ];
+    let key = keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key));
+    key.map_or(Ok(()), |key| {
+        Err(format!("execution.{key}: an agent with `[kubernetes]` runs only containers, as Jobs"))
+    })
+}
+
 fn files(file: &Execution) -> Result<FileRules, Failure> {
     let in_sandbox: Vec<String> =
         file.sandbox.iter().flat_map(Sandbox::paths).map(|path| path.display().to_string()).collect();
@@ -355,6 +378,18 @@ mod tests {
         ] {
             let error = resolve(&format!("{MINIMAL}[execution]\n{line}"), RunOptions::default()).err();
             assert!(error.unwrap().contains(line.split(' ').next().unwrap()), "{line}");
+        }
+    }
+
+    #[test]
+    fn an_agent_for_kubernetes_runs_nothing_else_and_hides_its_key_from_jobs() {
+        for (lines, key) in [
+            ("", "kubernetes.namespaces"),
+            ("namespaces = ['a']\nkey_secret = 'a/key'", "kubernetes.key_secret"),
+            ("namespaces = ['a']\n[execution]\nhttp = true", "execution.http"),
+        ] {
+            let error = resolve(&format!("{MINIMAL}[kubernetes]\n{lines}"), RunOptions::default()).err();
+            assert!(error.unwrap().contains(key), "{lines}");
         }
     }
 

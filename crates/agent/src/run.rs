@@ -5,10 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors as _};
+use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
+use escapement_domain::agent::{AgentReport, KUBERNETES_FACT};
 use escapement_domain::identifier::NodeId;
+use escapement_domain::limits::LABEL_BYTES_MAX;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
     take_all_descriptors,
@@ -22,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::{HttpCluster, Nodes};
 use super::joining::{KEY_FILE, join, load_key};
 use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
+use super::kubernetes::{Api, JobSupervisors, KeySecret};
 use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
 use super::settings::HostSettings;
@@ -116,28 +119,61 @@ fn stop_signal() -> Result<CancellationToken, Failure> {
     Ok(stop)
 }
 
-async fn serve(config: AgentConfig) -> Result<(), Failure> {
-    let stop = stop_signal()?;
+/// Joins if necessary, and finds the attempts of earlier starts.
+async fn start(mut config: AgentConfig) -> Result<(HttpCluster, Arc<dyn Supervisors>, AgentReport), Failure> {
+    let namespaces = config.kubernetes.as_ref().map(|it| it.namespaces.join(" "));
+    let api = match config.kubernetes.take() {
+        Some(settings) => Some(Arc::new(Api::new(settings).await?)),
+        None => None,
+    };
+    let key_secret = api.as_deref().and_then(KeySecret::of);
+    if let Some(secret) = &key_secret {
+        secret.restore(&config.data).await?;
+    }
     let (key, token) = load_key(&config)?;
     let AgentConfig { addresses, ca_file, data, users, mut settings, .. } = config;
     let nodes = Arc::new(Nodes::new(addresses, ca_file.as_deref())?);
     if !users.is_empty() {
         settings.programs.users.by_tenant.insert(key.tenant.clone(), users);
     }
-    check_settings(&data, &settings)?;
-    settings.programs.containers.sweep();
+    if api.is_none() {
+        check_settings(&data, &settings)?;
+        settings.programs.containers.sweep();
+    }
     // Before the join, so that a cluster that is down does not fail the unit.
     service_manager::notify_ready();
-    if let Some(token) = token {
-        let Some(joined) = stop.run_until_cancelled(join(&nodes, &data, &key, &token)).await else {
-            return Ok(());
-        };
-        joined?;
+    // The key is stored before the cluster learns its digest, and again once it is confirmed.
+    for token in token.iter().map(Some).chain([None]) {
+        if let Some(secret) = &key_secret {
+            secret.store(&data).await?;
+        }
+        if let Some(token) = token {
+            join(&nodes, &data, &key, token).await?;
+        }
     }
-    let cluster = HttpCluster { nodes, key: Arc::new(key) };
-    let (_, report) = watch::channel(settings.report());
-    let supervisors = DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
-        .map_err(|error| Failure::file("open the journal in", &data, &error))?;
+    let (cluster, mut report) = (HttpCluster { nodes, key: Arc::new(key) }, settings.report());
+    report
+        .facts
+        .extend(namespaces.map(|it| (KUBERNETES_FACT.into(), it[..it.len().min(LABEL_BYTES_MAX)].into())));
+    let failure = |error| Failure::file("open the journal in", &data, &error);
+    let supervisors: Arc<dyn Supervisors> = match api.clone() {
+        Some(api) => Arc::new(
+            JobSupervisors::open(api, &data, &cluster.key, settings.programs).await.map_err(failure)?,
+        ),
+        None => Arc::new(
+            DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
+                .map_err(failure)?,
+        ),
+    };
+    Ok((cluster, supervisors, report))
+}
+
+async fn serve(config: AgentConfig) -> Result<(), Failure> {
+    let (stop, data) = (stop_signal()?, config.data.clone());
+    let key_secret = config.kubernetes.as_ref().and_then(|it| it.key_secret.clone());
+    let Some(started) = stop.run_until_cancelled(start(config)).await else { return Ok(()) };
+    let (cluster, supervisors, report) = started?;
+    let (_, report) = watch::channel(report);
     let ledger =
         DiskLedger::open(&data).map_err(|error| Failure::file("open the ledger in", &data, &error))?;
     let ledger = Arc::new(ledger);
@@ -145,24 +181,31 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
     let dependencies = AgentDependencies {
         cluster: Arc::new(cluster),
-        supervisors: Arc::new(supervisors.clone()),
+        supervisors: supervisors.clone(),
         ledger: ledger.clone(),
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         report,
     };
     let Err(reason) = escapement_actors::agent::run(dependencies, stop).await else { return Ok(()) };
-    kill_attempts(&supervisors).await;
+    kill_attempts(&*supervisors).await;
     // The cluster has written its loans off, so a later start must not run them.
     for (task, _) in ledger.load() {
         ledger.remove(task).map_err(|error| Failure::file("remove the loans in", &data, &error))?;
     }
-    Err(Failure::stopped(format!("the cluster rejects the agent `{name}`: {reason}"))
-        .advise(format!("to join again, delete {} and pass a new join token", data.join(KEY_FILE).display())))
+    let file = data.join(KEY_FILE);
+    let advice = match key_secret {
+        Some(secret) => format!(
+            "run only one replica. If the agent was revoked, delete {} and `{KEY_FILE}` in the Secret {secret}, and pass a new join token",
+            file.display()
+        ),
+        None => format!("to join again, delete {} and pass a new join token", file.display()),
+    };
+    Err(Failure::stopped(format!("the cluster rejects the agent `{name}`: {reason}")).advise(advice))
 }
 
 /// The cluster accepts no result from a rejected agent, and may start its attempts elsewhere.
-async fn kill_attempts(supervisors: &DiskSupervisors) {
+async fn kill_attempts(supervisors: &dyn Supervisors) {
     supervisors.attempts().iter().for_each(|attempt| supervisors.kill(attempt.id));
     let ended = async {
         while supervisors.attempts().iter().any(|attempt| attempt.end.is_none()) {

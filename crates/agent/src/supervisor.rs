@@ -138,7 +138,12 @@ pub(crate) fn refused(id: AttemptId, spool: &SpoolWriter, failure: AttemptFailur
     end_of(id, SystemClock.now(), AttemptEnd::from(failure).into(), 0)
 }
 
-fn end_of(id: AttemptId, started_at: Timestamp, finished: Finished, result_bytes_max: usize) -> AgentEnd {
+pub(crate) fn end_of(
+    id: AttemptId,
+    started_at: Timestamp,
+    finished: Finished,
+    result_bytes_max: usize,
+) -> AgentEnd {
     AgentEnd::Finished(Box::new(AttemptResult {
         execution: id.0,
         // The cluster replaces it with the execution's.
@@ -198,19 +203,23 @@ async fn run(
     Ok(AgentEnd::Lost)
 }
 
+pub(crate) fn decode_order(order: &[u8]) -> Result<Order, AttemptFailure> {
+    // The decoder's message could quote a secret.
+    codec::decode::<Order, MESSAGE_BYTES_MAX>("an order", order).map_err(|_| {
+        let version = env!("CARGO_PKG_VERSION");
+        AttemptFailure::new(format!(
+            "this agent (version {version}) cannot read the attempt; upgrade it to the cluster's release"
+        ))
+    })
+}
+
 /// Decodes the order, and creates its executor under the host's rules.
 fn prepare(
     briefing: &Briefing,
     order: &[u8],
     exchange: SpooledExchange,
 ) -> Result<(AttemptOrder, Arc<dyn Executor>), AttemptFailure> {
-    let mut order = codec::decode::<Order, MESSAGE_BYTES_MAX>("an order", order).map_err(|_| {
-        // The decoder's message could quote a secret.
-        AttemptFailure::new(format!(
-            "this agent (version {}) cannot read the attempt; upgrade it to the cluster's release",
-            env!("CARGO_PKG_VERSION")
-        ))
-    })?;
+    let mut order = decode_order(order)?;
     let settings = briefing.settings.clone();
     let is_call = check_action(&order.action, &settings)
         .map_err(|error| AttemptFailure { class: FailureClass::NotAllowed, ..AttemptFailure::new(error) })?;
@@ -263,7 +272,11 @@ fn check_action(action: &Action, settings: &HostSettings) -> Result<bool, String
     }
 }
 
-fn sent(values: &BTreeMap<String, Result<String, String>>, kind: &str, name: &str) -> Result<String, String> {
+pub(crate) fn sent(
+    values: &BTreeMap<String, Result<String, String>>,
+    kind: &str,
+    name: &str,
+) -> Result<String, String> {
     values.get(name).cloned().unwrap_or_else(|| Err(format!("the cluster did not send the {kind} `{name}`")))
 }
 
@@ -271,7 +284,7 @@ fn only_on_nodes<T: Send + 'static>() -> BoxFuture<'static, Result<T, String>> {
     Box::pin(std::future::ready(Err("built-in operations run only on nodes".to_owned())))
 }
 
-fn attempt_order((execution, fencing_token): AttemptId, order: Order) -> AttemptOrder {
+pub(crate) fn attempt_order((execution, fencing_token): AttemptId, order: Order) -> AttemptOrder {
     AttemptOrder {
         tenant: order.tenant,
         task: order.task,

@@ -107,6 +107,12 @@ impl<'a> Container<'a> {
         attempt: &str,
         directory: &Path,
     ) -> Result<Self, String> {
+        if action.kubernetes.is_some() {
+            return Err(
+                "the action has `kubernetes`, but this host is not an agent with a `[kubernetes]` section"
+                    .into(),
+            );
+        }
         rules.allow_image(&action.image)?;
         action.env.iter().try_for_each(|(name, value)| check_container_variable(name, value))?;
         let mut mounts = Vec::new();

@@ -37,6 +37,7 @@ mod process;
 pub mod procfs;
 mod released;
 mod reloading;
+mod remote;
 mod removal;
 mod rules;
 mod secrets;
@@ -65,6 +66,7 @@ pub use parameters::{
     ParameterSchema, check_schema_cost, count_patterns, is_quick_to_check, with_checked_values,
 };
 pub use process::{ArtifactExchange, ArtifactPattern, InputArtifact, LauncherCommand, ProcessExecutor};
+pub use remote::{RemoteOutput, is_kubernetes_name, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use secrets::{

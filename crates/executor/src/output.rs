@@ -88,6 +88,14 @@ impl Transcript {
         self.0.finish();
     }
 
+    /// Takes a whole line. How it is split does not depend on how it has arrived.
+    pub(crate) fn whole_line(&self, stream: OutputStream, bytes: &[u8]) {
+        let mut line =
+            self.0.mask.bytes(bytes.strip_suffix(b"\n").unwrap_or(bytes).to_vec(), Ending::Complete);
+        line.push(b'\n');
+        self.0.split(stream, &line, &mut Vec::new());
+    }
+
     /// Reads a pipe to its end, line by line.
     pub(crate) async fn copy(&self, stream: OutputStream, mut pipe: impl AsyncRead + Unpin) {
         let mut masking = self.0.mask.stream();

@@ -50,6 +50,7 @@ use super::{ExecutorError, failed, failure, items};
 pub use artifacts::{ArtifactExchange, InputArtifact};
 use artifacts::{fetch_inputs, receive};
 use end::{Stopped, end};
+pub(crate) use environment::own_variables;
 use fork_client::{ForkClient, GuardianProcess, IdleGuardian};
 pub use pattern::ArtifactPattern;
 pub(crate) use pattern::Positions;
@@ -532,7 +533,7 @@ impl Attempt {
 
 /// Parses a file that the program wrote. An error can quote a truncated part of the file, so it is derived
 /// from the masked text.
-fn parse_file<T>(
+pub(crate) fn parse_file<T>(
     parse: impl Fn(&str) -> Result<T, String>,
     text: String,
     transcript: &Transcript,

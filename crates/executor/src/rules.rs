@@ -2,6 +2,7 @@
 
 use escapement_actors::projection::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_domain::command::Programs;
+use escapement_domain::task::action::ProcessLimits;
 use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,17 @@ pub struct ProcessRules {
     pub files: FileRules,
 }
 
+pub(crate) fn output_limit(limits: &ProcessLimits, default: usize, max: usize) -> usize {
+    limits.output.map_or(default, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX).min(max))
+}
+
 impl ProcessRules {
+    /// The output limit of an attempt, in bytes.
+    #[must_use]
+    pub fn output_limit(&self, limits: &ProcessLimits) -> usize {
+        output_limit(limits, self.output_bytes, self.output_bytes_max)
+    }
+
     /// The programs that this machine can run under these rules.
     #[must_use]
     pub fn offered_programs(&self) -> Programs {

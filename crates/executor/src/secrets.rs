@@ -13,7 +13,8 @@ mod values;
 use std::sync::Arc;
 
 use escapement_actors::ports::{
-    AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
+    AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink,
+    OutputStream,
 };
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{Action, Operation};
@@ -87,6 +88,31 @@ pub(crate) trait MaskingExecutor: Send + Sync {
     ) -> BoxFuture<'static, Finished>;
 }
 
+/// Replaces the references in an attempt's action.
+pub(crate) fn substitute(
+    action: &mut Action,
+    order: &AttemptOrder,
+    secrets: &SecretSource,
+    guard: &dyn Fn(&str) -> Result<(), String>,
+    id_tokens: &IdTokenSource,
+) -> Result<SecretUse, AttemptFailure> {
+    let id_token = |audience: &str| id_tokens(order, audience);
+    let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
+    let done = values.map_err(Refusal::of_value).and_then(|values| {
+        let mut substitution = Substitution::new(&order.tenant, secrets, &id_token)
+            .guarded_by(guard)
+            .with_values(values.as_ref());
+        match action {
+            Action::Http(action) => substitution.apply_to_call(action)?,
+            Action::Process(action) => substitution.apply_to_program(action)?,
+            Action::Container(action, _) => substitution.apply_to_container(action)?,
+            Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
+        }
+        Ok(substitution.finish())
+    });
+    done.map_err(|Refusal { class, error }| failure(class, error))
+}
+
 /// Substitutes an action's secrets before passing it to the inner executor.
 pub(crate) struct SecretInjector {
     pub(crate) inner: Arc<dyn MaskingExecutor>,
@@ -108,21 +134,13 @@ impl Executor for SecretInjector {
             &mut order.action,
             Action::Builtin { operation: Operation::Noop, parameters: None },
         );
-        let id_token = |audience: &str| (self.id_tokens)(&order, audience);
-        let guard = |name: &str| (self.guard)(&order, name);
-        let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
-        let done = values.map_err(Refusal::of_value).and_then(|values| {
-            let mut substitution = Substitution::new(&order.tenant, &self.secrets, &id_token)
-                .guarded_by(&guard)
-                .with_values(values.as_ref());
-            match &mut action {
-                Action::Http(action) => substitution.apply_to_call(action)?,
-                Action::Process(action) => substitution.apply_to_program(action)?,
-                Action::Container(action, _) => substitution.apply_to_container(action)?,
-                Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
-            }
-            Ok(substitution.finish())
-        });
+        let done = substitute(
+            &mut action,
+            &order,
+            &self.secrets,
+            &|name| (self.guard)(&order, name),
+            &self.id_tokens,
+        );
         order.action = action;
         match done {
             Ok(secrets) if secrets.mask.is_empty() => self.inner.run_masked(order, secrets, output, cancel),
@@ -131,11 +149,11 @@ impl Executor for SecretInjector {
                 let running = self.inner.run_masked(order, secrets, output, cancel);
                 running.map(move |finished| mask.finished(finished)).boxed()
             }
-            Err(Refusal { class, error }) => {
+            Err(failure) => {
                 let at = self.clock.now();
                 let stream = OutputStream::System;
-                output.write(OutputChunk { at, stream, text: error.clone() });
-                let end: AttemptEnd = failure(class, error).into();
+                output.write(OutputChunk { at, stream, text: failure.error.clone() });
+                let end: AttemptEnd = failure.into();
                 async move { end.into() }.boxed()
             }
         }

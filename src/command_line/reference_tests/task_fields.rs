@@ -62,6 +62,9 @@ fn with_defaults(task: &Value) -> Value {
         task["parameters"] = json!({ "customer": { "type": "string" } });
         task["overlap"] = json!("allow");
     }
+    if task["action"].get("kubernetes").is_some() {
+        task["hosts"] = json!({ "names": ["kubernetes"] });
+    }
     let text = task.to_string();
     let node = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
     let valid = tasks::check(node, "", &context)

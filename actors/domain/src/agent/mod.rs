@@ -29,6 +29,8 @@ use crate::timestamp::{Span, Timestamp};
 pub const FORMAT: u8 = 20;
 /// The format version from which join tokens decide about names.
 pub const TOKEN_NAMES_SINCE: u8 = 23;
+/// The fact with which an agent says that it runs Kubernetes Jobs. Its value lists the namespaces.
+pub const KUBERNETES_FACT: &str = "kubernetes";
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
 pub const LOST_AFTER: Span = Span::minutes(10);
 
@@ -115,7 +117,7 @@ pub struct AgentReport {
     pub slots: u32,
     /// What its configuration allows.
     pub offers: WorkerCapabilities,
-    /// Facts for display, such as its version and operating system.
+    /// Facts for display, such as its version and operating system. Only [`KUBERNETES_FACT`] has an effect.
     pub facts: Labels,
 }
 

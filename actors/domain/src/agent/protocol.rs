@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -46,11 +47,14 @@ pub struct HostRequest {
     /// The attempts that are still running, each with whether the agent knows that it is overdue.
     #[serde(with = "Since::<23>")]
     pub running: Vec<(AttemptId, bool)>,
+    /// What attempts have begun to wait for on the host. Each becomes the message of its attempt's progress.
+    #[serde(with = "Since::<23>")]
+    pub waits: Vec<(AttemptId, Arc<str>)>,
 }
 
 impl From<SyncRequest> for HostRequest {
     fn from(sync: SyncRequest) -> Self {
-        Self { sync, instance: None, accepts: Vec::new(), running: Vec::new() }
+        Self { sync, instance: None, accepts: Vec::new(), running: Vec::new(), waits: Vec::new() }
     }
 }
 

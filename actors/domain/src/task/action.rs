@@ -196,6 +196,36 @@ pub struct ContainerAction {
     /// A glob pattern, relative to the same directory, of its `JUnit` XML reports.
     #[serde(with = "Since::<23>")]
     pub junit: Option<String>,
+    /// How it runs as a Kubernetes Job. With this, no other host runs it.
+    #[serde(with = "Since::<23>")]
+    pub kubernetes: Option<Box<KubernetesJob>>,
+}
+
+impl ContainerAction {
+    /// The first field that it sets and a Kubernetes Job cannot have.
+    #[must_use]
+    pub fn field_without_job_support(&self) -> Option<&'static str> {
+        let fields = [
+            ("artifacts", !self.artifacts.is_empty()),
+            ("junit", self.junit.is_some()),
+            ("limits.cpu_time", self.limits.cpu_time.is_some()),
+            ("limits.open_files", self.limits.open_files.is_some()),
+            ("limits.processes", self.limits.processes.is_some()),
+        ];
+        fields.into_iter().find_map(|(field, is_set)| is_set.then_some(field))
+    }
+}
+
+/// The settings of a container that runs as a Kubernetes Job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KubernetesJob {
+    /// Its namespace; the agent's first if `None`.
+    pub namespace: Option<String>,
+    /// The container's requests and limits, as JSON text.
+    pub resources: Option<String>,
+    /// The Pod template, as JSON text.
+    pub template: Option<String>,
 }
 
 /// A path of the host inside a container.

@@ -14,7 +14,8 @@ use escapement_client::table::visible;
 use escapement_client::{system, with_client};
 use escapement_documents::import::{
     Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
-    convert_kubernetes, convert_kubernetes_to_containers, convert_systemd, validate_task,
+    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, convert_systemd,
+    validate_task,
 };
 use escapement_formats::text;
 use escapement_responses::received::Task;
@@ -38,6 +39,12 @@ const CRONTAB_EXAMPLES: &str = "Examples:
   escapement import crontab /etc --prefix web1- --label host=web1     all of cron's files in /etc
 
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
+
+const JOB_NOTE: &str = "note: the agent must allow the Pods' namespaces, images, service accounts and Secrets. To switch without a gap or a double run:
+  1. kubectl patch cronjob NAME -p '{\"spec\": {\"suspend\": true}}', and wait until its Jobs have ended
+  2. apply the tasks
+  3. escapement task backfill TASK --from FROM --to TO, if an occurrence lies between them. FROM is a second after the CronJob's
+     status.lastScheduleTime, and TO the task's created_at";
 
 /// Import tasks from other schedulers
 #[derive(Debug, Subcommand)]
@@ -72,6 +79,12 @@ pub enum ImportCommand {
         /// Produce container actions instead of `docker run` commands
         #[arg(long)]
         container: bool,
+        /// Produce tasks that run as Kubernetes Jobs, with their whole Pod templates
+        #[arg(long, conflicts_with = "container", requires = "host")]
+        job: bool,
+        /// With --job, the agent that creates the Jobs. Its name also goes before every task's name
+        #[arg(long, value_name = "NAME", requires = "job")]
+        host: Option<String>,
     },
     /// Import Dkron jobs, as returned by GET /v1/jobs
     Dkron(Source),
@@ -116,7 +129,7 @@ impl ImportCommand {
     /// The agent that runs the imported jobs.
     fn host(&self) -> Option<&str> {
         match self {
-            Self::Crontab { host, .. } => host.as_deref(),
+            Self::Crontab { host, .. } | Self::Kubernetes { host, .. } => host.as_deref(),
             _ => None,
         }
     }
@@ -175,6 +188,9 @@ impl ImportCommand {
             Self::Kubernetes { container: true, .. } => {
                 Ok(convert_documents(paths, zone, convert_kubernetes_to_containers))
             }
+            Self::Kubernetes { job: true, .. } => {
+                Ok(convert_documents(paths, zone, convert_kubernetes_to_jobs))
+            }
             Self::Kubernetes { .. } => Ok(convert_documents(paths, zone, convert_kubernetes)),
             Self::Dkron(_) => Ok(convert_documents(paths, zone, convert_dkron)),
         }
@@ -191,7 +207,7 @@ impl ImportCommand {
         conversion.add_prefix(prefix);
         for task in &mut conversion.tasks {
             source.add_labels(&mut task.definition);
-            bind_to(self.host(), &mut task.definition);
+            bind_to(self.host(), matches!(self, Self::Crontab { .. }), &mut task.definition);
         }
         conversion.remove_invalid(system::now());
         if let Some(span) = self.offline() {
@@ -200,10 +216,12 @@ impl ImportCommand {
         if !source.apply {
             conversion.check_predecessors(None);
         }
-        if let Self::Kubernetes { container, .. } = self
+        if let Self::Kubernetes { container, job, .. } = self
             && !conversion.tasks.is_empty()
         {
-            note(if container {
+            note(if job {
+                JOB_NOTE
+            } else if container {
                 "note: list the tasks' images in execution.container_images, and their mounts in execution.container_mounts"
             } else {
                 "note: the tasks run /usr/bin/docker: install it on the nodes, and list it in execution.process_allow"
@@ -242,10 +260,14 @@ impl ImportCommand {
     }
 }
 
-/// Binds a job to its host. As under cron, it does not run while the host is down, nor afterwards.
-fn bind_to(host: Option<&str>, task: &mut Value) {
+/// Binds a job to its host. Under cron, it does not run while the host is down, nor afterwards.
+fn bind_to(host: Option<&str>, skips_offline: bool, task: &mut Value) {
     if let Some(host) = host {
-        task["hosts"] = json!({ "names": [host], "if_offline": "skip" });
+        task["hosts"] = if skips_offline {
+            json!({ "names": [host], "if_offline": "skip" })
+        } else {
+            json!({ "names": [host] })
+        };
     }
 }
 
@@ -283,7 +305,7 @@ impl Source {
             "action": { "type": "process", "shell": "true" },
         });
         self.add_labels(&mut task);
-        bind_to(host, &mut task);
+        bind_to(host, true, &mut task);
         task["offline"] = json!(offline);
         validate_task(&task, system::now()).map_err(|reason| {
             let reason = reason.replace("/hosts/names/0:", "--host:").replace("/offline:", "--offline:");

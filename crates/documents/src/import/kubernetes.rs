@@ -1,6 +1,7 @@
-//! Imports Kubernetes CronJobs. A pod becomes a `docker run` command or a container action.
+//! Imports Kubernetes CronJobs. A pod becomes a `docker run` command, a container action or a Job.
 
 mod container;
+mod job;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -26,19 +27,30 @@ const METADATA_REASON: &str = "only the CronJob's own labels are kept";
 /// Converts the CronJobs in YAML or JSON files to tasks. `zone` applies to schedules that name none.
 #[must_use]
 pub fn convert_kubernetes(files: &[SourceFile], zone: &str) -> Conversion {
-    convert_files(files, zone, container::action)
+    convert_files(files, zone, Form::Docker)
 }
 
 /// Like [`convert_kubernetes`], but the tasks have container actions.
 #[must_use]
 pub fn convert_kubernetes_to_containers(files: &[SourceFile], zone: &str) -> Conversion {
-    convert_files(files, zone, container::container_action)
+    convert_files(files, zone, Form::Container)
 }
 
-/// Converts a pod to an action.
-type PodConverter = fn(Entry<'_>) -> Result<Value, Refusal>;
+/// Like [`convert_kubernetes`], but the tasks run as Jobs, with their whole Pod templates. They still need `hosts`.
+#[must_use]
+pub fn convert_kubernetes_to_jobs(files: &[SourceFile], zone: &str) -> Conversion {
+    convert_files(files, zone, Form::Job)
+}
 
-fn convert_files(files: &[SourceFile], zone: &str, action: PodConverter) -> Conversion {
+/// What a pod becomes.
+#[derive(Clone, Copy)]
+enum Form {
+    Docker,
+    Container,
+    Job,
+}
+
+fn convert_files(files: &[SourceFile], zone: &str, action: Form) -> Conversion {
     let mut conversion = Conversion::default();
     for file in files {
         let mut importer = Importer { file: &file.path, zone, action, former_names: FormerNames::default() };
@@ -53,7 +65,7 @@ fn convert_files(files: &[SourceFile], zone: &str, action: PodConverter) -> Conv
 #[must_use]
 pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
     let mut conversion = Conversion::default();
-    let action = container::action;
+    let action = Form::Docker;
     let mut importer = Importer { file: PARSED_INPUT, zone, action, former_names: FormerNames::default() };
     for object in objects.iter().filter(|object| !object.is_null()) {
         importer.object(&Node::from_json(object), None, &mut conversion);
@@ -64,7 +76,7 @@ pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
 struct Importer<'a> {
     file: &'a str,
     zone: &'a str,
-    action: PodConverter,
+    action: Form,
     former_names: FormerNames,
 }
 
@@ -114,7 +126,7 @@ impl Importer<'_> {
     }
 }
 
-fn task(object: Entry<'_>, name: &str, zone: &str, action: PodConverter) -> Result<Value, Refusal> {
+fn task(object: Entry<'_>, name: &str, zone: &str, action: Form) -> Result<Value, Refusal> {
     let spec = object.get("spec");
     let job = spec.get("jobTemplate").get("spec");
     let pod = job.get("template").get("spec");
@@ -128,7 +140,11 @@ fn task(object: Entry<'_>, name: &str, zone: &str, action: PodConverter) -> Resu
     let mut task = json!({
         "name": name,
         "trigger": trigger(spec, zone)?,
-        "action": action(pod)?,
+        "action": match action {
+            Form::Docker => container::action(pod),
+            Form::Container => container::container_action(pod),
+            Form::Job => job::job_action(object),
+        }?,
         "timeout": deadline(pod, TIMEOUT_MAX).unwrap_or_else(|| UNLIMITED.into()),
         "overlap": overlap.unwrap_or("allow"),
         "retry": { "max_attempts": attempts(job.get("backoffLimit"), DEFAULT_BACKOFF_LIMIT) },
@@ -153,7 +169,7 @@ fn task(object: Entry<'_>, name: &str, zone: &str, action: PodConverter) -> Resu
     if spec.get("suspend").boolean() == Some(true) {
         task["state"] = json!("paused");
     }
-    accept_bookkeeping(object);
+    accept_bookkeeping(object, action);
     Ok(task)
 }
 
@@ -181,7 +197,7 @@ fn deadline(spec: Entry<'_>, max: Span) -> Option<String> {
 }
 
 /// Accounts for the fields that do not affect a run, and for the defaults that `kubectl get` prints.
-fn accept_bookkeeping(object: Entry<'_>) {
+fn accept_bookkeeping(object: Entry<'_>, form: Form) {
     object.get("apiVersion").accept_if(&["batch/v1", "batch/v1beta1", "batch/v2alpha1"]);
     object.get("status").accept();
     let metadata = object.get("metadata");
@@ -205,7 +221,8 @@ fn accept_bookkeeping(object: Entry<'_>) {
     job.get("completionMode").accept_if(&["NonIndexed"]);
     job.get("suspend").accept_if(&["false"]);
     // A pod's annotations remain unread: they can inject sidecars and secrets.
-    for template in [spec.get("jobTemplate"), job.get("template")] {
+    let pod = (!matches!(form, Form::Job)).then(|| job.get("template"));
+    for template in pod.into_iter().chain([spec.get("jobTemplate")]) {
         template.get("metadata").get("name").accept();
         template.get("metadata").get("labels").omit_harmless(METADATA_REASON);
     }

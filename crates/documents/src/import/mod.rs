@@ -31,7 +31,9 @@ pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, 
 pub use self::crontab::{CronFormat, Crontab, crontab};
 pub use self::crontab_files::CronImport;
 pub use self::dkron::{convert_dkron, dkron};
-pub use self::kubernetes::{convert_kubernetes, convert_kubernetes_to_containers, kubernetes};
+pub use self::kubernetes::{
+    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, kubernetes,
+};
 pub use self::origin::ImportScope;
 pub use self::recognition::{assign_names, search_terms};
 pub use self::systemd::Unit;

@@ -16,6 +16,8 @@ pub(super) struct Node {
     /// For a value in a mapping, the line of its key. Absent for input that was already parsed.
     pub(super) line: Option<usize>,
     pub(super) content: Content,
+    /// Whether it is a scalar without quotes, which may be a number or a boolean.
+    is_plain: bool,
     usage: Cell<Usage>,
     remarks: RefCell<Vec<(NoteKind, String)>>,
 }
@@ -53,7 +55,38 @@ impl Refusal {
 
 impl Node {
     pub(super) fn new(line: Option<usize>, content: Content) -> Self {
-        Self { line, content, usage: Cell::new(Usage::Unread), remarks: RefCell::default() }
+        Self { line, content, is_plain: false, usage: Cell::new(Usage::Unread), remarks: RefCell::default() }
+    }
+
+    pub(super) fn typed_by_spelling(self, is_plain: bool) -> Self {
+        Self { is_plain, ..self }
+    }
+
+    /// As kubectl reads it. A fraction stays text, which a quantity may be, and nulls are left out.
+    fn json(&self) -> Value {
+        match &self.content {
+            Content::Null => Value::Null,
+            Content::Scalar(text) => {
+                let number =
+                    || integer(text).map(Value::from).or_else(|| text.parse::<i64>().ok().map(Value::from));
+                boolean(text)
+                    .map(Value::from)
+                    .or_else(number)
+                    .filter(|_| self.is_plain)
+                    .unwrap_or_else(|| text.clone().into())
+            }
+            Content::List(items) => items.iter().map(Self::json).collect(),
+            Content::Mapping(fields) => {
+                let mut object = serde_json::Map::new();
+                object.extend(
+                    fields
+                        .iter()
+                        .map(|(key, node)| (key.clone(), node.json()))
+                        .filter(|(_, value)| !value.is_null()),
+                );
+                object.into()
+            }
+        }
     }
 
     pub(super) fn from_json(value: &Value) -> Self {
@@ -66,7 +99,7 @@ impl Node {
                 fields.iter().map(|(key, value)| (key.clone(), Self::from_json(value))).collect(),
             ),
         };
-        Self::new(None, content)
+        Self::new(None, content).typed_by_spelling(!value.is_string())
     }
 
     pub(super) fn entry(&self) -> Entry<'_> {
@@ -198,24 +231,18 @@ impl<'a> Entry<'a> {
 
     /// Consumes a boolean of YAML 1.1.
     pub(super) fn boolean(self) -> Option<bool> {
-        self.parsed("true or false", |text| match text {
-            "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "true" | "True" | "TRUE" => Some(true),
-            "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" | "false" | "False" | "FALSE" => {
-                Some(false)
-            }
-            _ => None,
-        })
+        self.parsed("true or false", boolean)
     }
 
     /// Consumes an integer of YAML 1.1, in which a leading zero means octal.
     pub(super) fn integer(self) -> Option<u64> {
-        self.parsed("a whole number that is not negative", |text| {
-            let digits = text.strip_prefix('+').unwrap_or(text).replace('_', "");
-            let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
-                .into_iter()
-                .find_map(|(prefix, radix)| u64::from_str_radix(digits.strip_prefix(prefix)?, radix).ok());
-            prefixed.or_else(|| digits.parse().ok())
-        })
+        self.parsed("a whole number that is not negative", integer)
+    }
+
+    /// Consumes a value with everything in it.
+    pub(super) fn json(self) -> Value {
+        self.accept();
+        self.node.map_or(Value::Null, Node::json)
     }
 
     /// Consumes a value, with everything in it, that needs no conversion.
@@ -265,4 +292,20 @@ impl<'a> Entry<'a> {
     pub(super) fn refusal(self, reason: impl Into<String>) -> Refusal {
         Refusal { line: self.line, reason: reason.into() }
     }
+}
+
+fn boolean(text: &str) -> Option<bool> {
+    match text {
+        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "true" | "True" | "TRUE" => Some(true),
+        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" | "false" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
+}
+
+fn integer(text: &str) -> Option<u64> {
+    let digits = text.strip_prefix('+').unwrap_or(text).replace('_', "");
+    let prefixed = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)]
+        .into_iter()
+        .find_map(|(prefix, radix)| u64::from_str_radix(digits.strip_prefix(prefix)?, radix).ok());
+    prefixed.or_else(|| digits.parse().ok())
 }

@@ -100,7 +100,7 @@ impl Builder {
                     && !event.tag().is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
                 let is_null = is_plain && matches!(&**value, "" | "~" | "null" | "Null" | "NULL");
                 let content = if is_null { Content::Null } else { Content::Scalar(value.to_string()) };
-                self.add(Node::new(line, content), event.anchor_id())
+                self.add(Node::new(line, content).typed_by_spelling(is_plain), event.anchor_id())
             }
             Event::SequenceStart { .. } | Event::MappingStart { .. } => {
                 check_depth(self.open.len())?;

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::container::{self, ContainerMount, ImagePull};
+use super::kubernetes::KubernetesJob;
 use super::program::{self, PATH_BYTES_MAX, is_program};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
@@ -149,6 +150,9 @@ pub(crate) enum Action {
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kill_grace: Option<String>,
+        /// How it runs as a Kubernetes Job, on an agent that `hosts` chooses.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kubernetes: Option<KubernetesJob>,
     },
 }
 
@@ -234,6 +238,7 @@ impl From<domain::Action> for Action {
                 artifacts: container.artifacts,
                 junit: container.junit,
                 kill_grace: container.kill_grace.map(|grace| grace.to_string()),
+                kubernetes: container.kubernetes.map(Into::into),
             },
         }
     }

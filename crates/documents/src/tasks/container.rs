@@ -76,6 +76,7 @@ pub(super) fn read(
     let kill_grace = fields.read("kill_grace", errors, super::program::kill_grace);
     let artifacts = fields.read("artifacts", errors, super::program::patterns);
     let junit = fields.read("junit", errors, super::program::pattern);
+    let kubernetes = fields.read("kubernetes", errors, super::kubernetes::read);
     Some(ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
@@ -87,6 +88,7 @@ pub(super) fn read(
         kill_grace,
         artifacts: artifacts.unwrap_or_default(),
         junit,
+        kubernetes,
     })
 }
 

@@ -172,6 +172,7 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
     if steps.is_empty() {
         let place = task.pointer_to("action");
         check_completion(&definition.action, definition.hosts.as_deref(), definition, &place, errors);
+        super::kubernetes::check(&definition.action, definition.hosts.as_deref(), &place, errors);
     }
     let names = definition.hosts.as_ref().map_or(0, |hosts| hosts.selector.names.len());
     let heirs =
@@ -206,6 +207,7 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
     }
     if let Some(action) = step.action() {
         check_completion(action, hosts, definition, &format!("{place}/action"), errors);
+        super::kubernetes::check(action, hosts, &format!("{place}/action"), errors);
     }
 }
 

@@ -14,6 +14,7 @@ mod enums;
 mod hosts;
 mod http_call;
 mod inputs;
+mod kubernetes;
 mod minimal;
 mod names;
 mod offline;

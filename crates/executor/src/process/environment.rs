@@ -52,7 +52,7 @@ fn text(path: &Path) -> String {
 }
 
 /// The scheduler's own variables. `directory` is where the program finds the attempt's files.
-pub(super) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<String, String> {
+pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<String, String> {
     let own = [
         ("ESCAPEMENT_IDEMPOTENCY_KEY", order.execution.to_string()),
         ("ESCAPEMENT_TASK_ID", order.task.to_string()),

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use escapement_domain::task::action::ProcessLimits;
 
+use crate::rules::output_limit;
 use crate::users::Identities;
 use crate::{ContainerRules, EnvDeny, ExecutorError, FileRules, ProcessPolicy, ProcessRules};
 
@@ -65,7 +66,6 @@ impl ResolvedRules {
 
     /// The output limit of an attempt, in bytes.
     pub(super) fn output_limit(&self, limits: &ProcessLimits) -> usize {
-        let capped = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX).min(self.output_bytes_max);
-        limits.output.map_or(self.output_bytes, capped)
+        output_limit(limits, self.output_bytes, self.output_bytes_max)
     }
 }

@@ -5,9 +5,11 @@
 
 use std::sync::Arc;
 
-use crate::agent::instance::Acceptance;
+use crate::agent::instance::{self, Acceptance};
 use crate::agent::protocol::AttemptId;
-use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, WORKER_OUTPUT_SINCE};
+use crate::agent::{
+    AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, KUBERNETES_FACT, WORKER_OUTPUT_SINCE,
+};
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::{Event, RequeueCause};
@@ -22,11 +24,25 @@ use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
 impl Replica {
+    /// Whether an execution's attempt is a Kubernetes Job.
+    #[must_use]
+    pub fn runs_as_job(&self, open: &Execution) -> bool {
+        let agent = open.agent().and_then(|id| self.agents.get(&id));
+        self.format >= instance::FORMAT
+            && agent.is_some_and(|it| it.report.facts.contains_key(KUBERNETES_FACT))
+    }
+
+    /// Whether an attempt keeps running while its host is out of contact. Nothing stops a Job whose agent has vanished.
+    #[must_use]
+    pub fn is_bound(&self, open: &Execution) -> bool {
+        open.rules.is_bound() || self.runs_as_job(open)
+    }
+
     /// Whether an attempt on an agent is kept however long its host is silent.
     #[must_use]
     pub fn outlasts_silence(&self, open: &Execution) -> bool {
         let agent = open.agent().and_then(|id| self.agents.get(&id));
-        open.rules.is_bound()
+        self.is_bound(open)
             && open.cancelling.is_none()
             && agent.is_some_and(|agent| !agent.is_revoked)
             && !planted::has(Bug::ReplacedBoundAttempt)
@@ -156,7 +172,7 @@ impl ApplyContext<'_> {
         };
         let end = match instances.copied_at().filter(|at| accepted_at <= *at) {
             // Its supervisor has no deadline for contact, so only the timeout ends it.
-            Some(at) if open.rules.is_bound() => at.max(timeout_at.plus(open.kill_grace())),
+            Some(at) if self.replica.is_bound(open) => at.max(timeout_at.plus(open.kill_grace())),
             Some(at) => at,
             // The host has rebooted.
             None if *end == AgentEnd::Lost => return None,

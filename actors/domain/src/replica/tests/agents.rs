@@ -208,6 +208,19 @@ fn a_bound_attempt_outlasts_silence_and_its_late_result_is_accepted() {
 }
 
 #[test]
+fn a_kubernetes_job_is_bound_to_the_agent_that_got_it() {
+    let mut world = World::with_agents("a b", &on(one()));
+    world
+        .scheduler(Request::AdoptFormat { version: agent::instance::FORMAT, since: Since })
+        .expect("adopted");
+    let report = AgentReport { facts: [(agent::KUBERNETES_FACT.into(), "batch".into())].into(), ..report(1) };
+    world.observe(AgentRequest::Report { agent: (world.task(TASK).tenant, "a".into()), report });
+    world.run_patch();
+    world.silence(world.attempt_on("a"));
+    assert_eq!((world.names(), &*world.busy_hosts()), (vec!["AttemptUnreachable"], "a"));
+}
+
+#[test]
 fn cancelling_frees_an_unreachable_attempt() {
     let mut world = World::with_agents("a", &on(named("a")));
     let execution = world.run_patch();

@@ -127,7 +127,7 @@ pub(super) fn action(pod: Entry<'_>) -> Result<Value, Refusal> {
 }
 
 /// The value of `--pull`, unless it is Docker's default.
-fn pull_policy(container: Entry<'_>, image: &str) -> Option<&'static str> {
+pub(super) fn pull_policy(container: Entry<'_>, image: &str) -> Option<&'static str> {
     let written =
         container.get("imagePullPolicy").parsed("Always, IfNotPresent or Never", |policy| match policy {
             "Always" => Some("always"),

@@ -214,3 +214,21 @@ fn a_pod_can_become_a_container_action() {
     let notes = notes(&conversion);
     assert!(notes.len() == 1 && notes[0].contains("workingDir"), "{notes:?}");
 }
+
+#[test]
+fn a_job_keeps_the_whole_template_with_the_types_that_kubectl_gives_it() {
+    let pod = "restartPolicy: OnFailure, hostNetwork: no, volumes: [{name: '7', secret: {secretName: tls, defaultMode: 0440}}],";
+    let container = "command: [run], args: ['$(B)'], env: [{name: A, value: '1'}, {name: B, valueFrom: {fieldRef: {fieldPath: x}}}]";
+    let mut conversion = convert_kubernetes_to_jobs(
+        &[SourceFile { path: "a.yaml".into(), text: cron_job("", pod, container) }],
+        "UTC",
+    );
+    assert_eq!(notes(&conversion), [""; 0]);
+    let spec = json!({
+        "hostNetwork": false, "terminationGracePeriodSeconds": 30,
+        "volumes": [{ "name": "7", "secret": { "secretName": "tls", "defaultMode": 288 } }],
+        "containers": [{ "args": ["$(B)"], "env": [{ "name": "B", "valueFrom": { "fieldRef": { "fieldPath": "x" } } }] }],
+    });
+    let expected = json!({ "type": "container", "image": "tool:1", "entrypoint": ["run"], "env": { "A": "1" }, "kubernetes": { "template": { "spec": spec } } });
+    assert_eq!(conversion.tasks.remove(0).definition["action"], expected);
+}

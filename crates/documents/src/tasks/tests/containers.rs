@@ -50,3 +50,31 @@ fn a_parameter_can_be_an_argument_but_not_a_command() {
         refused(&with_command(command), &format!("/action/command/{index}"), "must not become a command");
     }
 }
+
+#[test]
+fn a_job_needs_hosts_and_cannot_have_what_its_task_decides() {
+    let job = |kubernetes: Value| {
+        let mut task = container("kubernetes", kubernetes);
+        task["hosts"] = json!({ "names": ["prod"] });
+        task
+    };
+    let whole = json!({ "namespace": "batch", "resources": { "limits": { "cpu": 1 } }, "template": { "spec": { "nodeSelector": { "a": "b" } } } });
+    let returned =
+        serde_json::to_value(TaskDefinition::of(accepted(&job(whole.clone())), Phase::Active)).unwrap();
+    assert_eq!(returned["action"]["kubernetes"], whole);
+    refused(&container("kubernetes", json!({})), "/action/kubernetes", "requires `hosts`");
+    for (spec, pointer, detail) in [
+        (json!({ "restartPolicy": "OnFailure" }), "/spec/restartPolicy", "`retry`"),
+        (json!({ "containers": [{ "image": "a" }] }), "/spec/containers/0/image", "the action's `image`"),
+        (json!({ "hostname": "{{secrets.a}}" }), "", "cannot refer to secrets"),
+    ] {
+        refused(
+            &job(json!({ "template": { "spec": spec } })),
+            &format!("/action/kubernetes/template{pointer}"),
+            detail,
+        );
+    }
+    let mut keeping = job(json!({}));
+    keeping["action"]["artifacts"] = json!(["*.txt"]);
+    refused(&keeping, "/action/artifacts", "a Kubernetes Job cannot have");
+}

@@ -44,7 +44,8 @@ fn timeout_step(
 ) -> Option<(&Execution, Acceptance, Timestamp)> {
     let open =
         replica.execution(execution).filter(|open| open.grant().is_some_and(|it| it.token == token))?;
-    let acceptance = replica.acceptance(open)?;
+    // A Job has no supervisor that could hang, and its Pod may take long to go.
+    let acceptance = replica.acceptance(open).filter(|_| !replica.runs_as_job(open))?;
     let due = match acceptance {
         Acceptance::Accepted { at, .. } => at.plus(open.rules.timeout).plus(TIMEOUT_MARGIN),
         Acceptance::Overdue(at) => at.plus(KILL_TIMEOUT),

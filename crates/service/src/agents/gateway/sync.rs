@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::ArtifactKey;
@@ -16,8 +17,10 @@ use escapement_domain::codec;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::Failure;
+use escapement_domain::execution::progress;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::NodeId;
+use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::timestamp::Timestamp;
@@ -117,7 +120,7 @@ impl<'a> AgentService<'a> {
         request: HostRequest,
     ) -> Result<HostResponse, ServiceError> {
         let (node, received) = (self.gateway.dependencies()?.node, self.clock().monotonic());
-        let HostRequest { sync, instance, accepts, running, .. } = request;
+        let HostRequest { sync, instance, accepts, running, waits, .. } = request;
         let SyncRequest { report, attempts, wait, loans, sent_at } = sync;
         check_uploads(&attempts)?;
         instance.as_ref().map(check_instance).transpose()?;
@@ -141,6 +144,7 @@ impl<'a> AgentService<'a> {
             (requests, exchange.instance.wait_max(replica, self.now()).unwrap_or(WAIT_MAX))
         });
         requests.extend(is_changed.then(|| AgentRequest::Report { agent: agent.id.clone(), report }));
+        requests.extend(self.progress_of(&agent.id, &waits));
         let updates = self.store_all(&agent.id, attempts).await?;
         let part = BatchPart { heartbeat: Some(agent.id.clone()), requests, updates, is_idle: wait.0 > 0 };
         let reply = self.gateway.batcher.submit(part).await?;
@@ -154,6 +158,20 @@ impl<'a> AgentService<'a> {
             self.await_applied(reply.index).await?;
         }
         Ok(response(node, news))
+    }
+
+    fn progress_of(self, agent: &AgentId, waits: &[(AttemptId, Arc<str>)]) -> Option<AgentRequest> {
+        let reports = waits.iter().take(RESULTS_PER_COMMAND_MAX).filter_map(|(id, wait)| {
+            Some((
+                id.0,
+                self.reported_attempt(agent, *id)?.number,
+                progress::parse(&format!("::progress {wait}"))?,
+            ))
+        });
+        let reports: Vec<_> = reports.collect();
+        let is_recorded = !reports.is_empty()
+            && self.deps.machine.read(Replica::format) >= progress::OUTPUT_PROGRESS_FORMAT;
+        is_recorded.then_some(AgentRequest::Progress(reports, codec::Since))
     }
 
     /// Stores a request's uploads, and returns the updates for the log.
@@ -388,7 +406,7 @@ fn assignments(replica: &Replica, agent: &AgentId, given_up: &[AttemptId]) -> Ve
         Some(Assignment {
             id: (open.id, open.grant()?.token),
             lost_after: open.rules.contact_timeout(),
-            is_bound: open.rules.is_bound(),
+            is_bound: replica.is_bound(open),
             is_cancelled: open.cancelling.is_some(),
             is_lent: open.grant()?.holder.lent().is_some(),
             exclusive_task: is_exclusive.then_some(open.task),

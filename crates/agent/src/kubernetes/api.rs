@@ -1,0 +1,236 @@
+//! Requests to the Kubernetes API server, with JSON bodies. Decision 32 says why no client library is used.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use escapement_actors::ports::{Clock as _, Entropy as _};
+use escapement_client::failure::{Failure, with_causes};
+use escapement_node::clock::{SystemClock, SystemEntropy};
+use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
+use reqwest::{Method, Response};
+use serde_json::Value;
+use tokio::sync::{Mutex, Semaphore};
+
+use super::KubernetesSettings;
+use super::credentials::Credentials;
+use crate::cluster::body_of;
+
+/// Bytes of a line in a stream. The rest of a longer one is dropped.
+pub(super) const LINE_BYTES_MAX: usize = 4 << 20;
+const BODY_BYTES_MAX: usize = 64 << 20;
+/// The requests that wait for their response at once.
+const REQUESTS_MAX: usize = 16;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long credentials are used before they are read again, and how long once they have been rejected.
+const CREDENTIALS_AGE_MAX: Duration = Duration::from_secs(300);
+const CREDENTIALS_AGE_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+
+/// Why a request failed.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct ApiError {
+    /// `None` without a response.
+    pub(super) status: Option<u16>,
+    pub(super) message: String,
+    pub(super) retry_after: Duration,
+}
+
+impl ApiError {
+    pub(super) fn unanswered(message: impl Into<String>) -> Self {
+        Self { status: None, message: message.into(), retry_after: Duration::ZERO }
+    }
+
+    fn of(error: reqwest::Error) -> Self {
+        Self::unanswered(format!(
+            "cannot reach the Kubernetes API server: {}",
+            with_causes(&error.without_url())
+        ))
+    }
+
+    pub(super) fn is_not_found(&self) -> bool {
+        self.status == Some(404)
+    }
+
+    /// Whether the same request may succeed later.
+    pub(super) fn is_transient(&self) -> bool {
+        match self.status {
+            None | Some(401 | 408 | 409 | 429 | 500..) => true,
+            // A server that has just started denies everything until it has read its roles.
+            Some(403) => {
+                self.message.contains("exceeded quota") || self.message.contains("is forbidden: User ")
+            }
+            Some(_) => false,
+        }
+    }
+}
+
+/// The delays between the tries of one request.
+#[derive(Default)]
+pub(super) struct Backoff(Duration);
+
+impl Backoff {
+    pub(super) async fn wait(&mut self, error: &ApiError) {
+        self.0 = (self.0 * 2).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
+        let per_mille = u32::try_from(SystemEntropy.bits() % 500).unwrap_or(0) + 500;
+        tokio::time::sleep(error.retry_after + self.0 * per_mille / 1_000).await;
+    }
+}
+
+/// The path of a namespace's objects of one kind, such as `jobs`.
+pub(super) fn collection(namespace: &str, kind: &str) -> String {
+    let group = if kind == "jobs" { "apis/batch/v1" } else { "api/v1" };
+    format!("{group}/namespaces/{namespace}/{kind}")
+}
+
+/// The API server.
+pub(crate) struct Api {
+    pub(super) settings: KubernetesSettings,
+    /// With the times at which they were read and expire.
+    credentials: Mutex<(Credentials, Duration, Duration)>,
+    requests: Semaphore,
+}
+
+impl Api {
+    /// Reads the credentials. It sends no request.
+    pub(crate) async fn new(settings: KubernetesSettings) -> Result<Self, Failure> {
+        let (credentials, now) =
+            (Credentials::load(&settings).await.map_err(Failure::stopped)?, SystemClock.monotonic());
+        let credentials = Mutex::new((credentials, now, now + CREDENTIALS_AGE_MAX));
+        Ok(Self { settings, credentials, requests: Semaphore::new(REQUESTS_MAX) })
+    }
+
+    async fn credentials(&self) -> Credentials {
+        let mut current = self.credentials.lock().await;
+        if SystemClock.monotonic() >= current.2 {
+            match Credentials::load(&self.settings).await {
+                Ok(loaded) => current.0 = loaded,
+                Err(error) => tracing::warn!(error, "cannot renew the Kubernetes credentials"),
+            }
+            current.1 = SystemClock.monotonic();
+            current.2 = current.1 + CREDENTIALS_AGE_MAX;
+        }
+        current.0.clone()
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Option<&Value>,
+    ) -> Result<Response, ApiError> {
+        let _turn = self.requests.acquire().await;
+        let Credentials { client, server: mut url, token } = self.credentials().await;
+        url.set_path(&format!("{}/{path}", url.path().trim_end_matches('/')));
+        url.query_pairs_mut().extend_pairs(query.iter().filter(|(_, value)| !value.is_empty()));
+        let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let mut request = client.request(method, url);
+        if let Some(token) = token {
+            request = request.bearer_auth(token);
+        }
+        if let Some(body) = body {
+            request = request.header(CONTENT_TYPE, kind).body(body.to_string());
+        }
+        let error = match within_timeout(request.send()).await?.map_err(ApiError::of) {
+            Ok(response) if response.status().is_success() => return Ok(response),
+            Ok(response) => refusal(response).await,
+            Err(error) => error,
+        };
+        // A token, a certificate or the server's authority may have been rotated.
+        if matches!(error.status, None | Some(401)) {
+            let mut current = self.credentials.lock().await;
+            current.2 = current.1 + CREDENTIALS_AGE_MIN;
+        }
+        Err(error)
+    }
+
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Option<&Value>,
+    ) -> Result<Value, ApiError> {
+        let body =
+            within_timeout(body_of(self.send(method, path, query, body).await?, BODY_BYTES_MAX)).await?;
+        serde_json::from_slice(&body.map_err(ApiError::unanswered)?)
+            .map_err(|_| ApiError::unanswered("the response is not JSON"))
+    }
+
+    /// Repeats a request until it succeeds. Returns `None` if the object does not exist.
+    pub(super) async fn insist(
+        &self,
+        method: Method,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Option<&Value>,
+        report: &(dyn Fn(&str) + Sync),
+    ) -> Option<Value> {
+        let mut backoff = Backoff::default();
+        loop {
+            match self.call(method.clone(), path, query, body).await {
+                Err(error) if !error.is_not_found() => {
+                    report(&error.message);
+                    backoff.wait(&error).await;
+                }
+                outcome => return outcome.ok(),
+            }
+        }
+    }
+
+    pub(super) async fn stream(&self, path: &str, query: &[(&str, &str)]) -> Result<Lines, ApiError> {
+        Ok(Lines { response: self.send(Method::GET, path, query, None).await?, unread: Bytes::new() })
+    }
+}
+
+async fn within_timeout<T>(work: impl Future<Output = T>) -> Result<T, ApiError> {
+    tokio::time::timeout(RESPONSE_TIMEOUT, work)
+        .await
+        .map_err(|_| ApiError::unanswered("the Kubernetes API server does not respond"))
+}
+
+async fn refusal(response: Response) -> ApiError {
+    let status = response.status();
+    let seconds = response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
+    let body =
+        within_timeout(body_of(response, LINE_BYTES_MAX)).await.ok().and_then(Result::ok).unwrap_or_default();
+    let message =
+        serde_json::from_slice::<Value>(&body).ok().and_then(|it| Some(it["message"].as_str()?.to_owned()));
+    ApiError {
+        status: Some(status.as_u16()),
+        message: message.unwrap_or_else(|| format!("the Kubernetes API server responds with {status}")),
+        retry_after: Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX),
+    }
+}
+
+/// The lines of a watch or a log.
+pub(super) struct Lines {
+    response: Response,
+    unread: Bytes,
+}
+
+impl Lines {
+    /// The next line with its line feed, which only the last can lack. It is not cancel-safe.
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>, ApiError> {
+        let mut line = Vec::new();
+        loop {
+            let end = self.unread.iter().position(|byte| *byte == b'\n');
+            let piece = self.unread.split_to(end.map_or(self.unread.len(), |at| at + 1));
+            line.extend_from_slice(&piece);
+            if line.len() > LINE_BYTES_MAX {
+                line.truncate(LINE_BYTES_MAX);
+                line.extend(end.map(|_| b'\n'));
+            }
+            if end.is_some() {
+                return Ok(Some(line));
+            }
+            let Some(chunk) = self.response.chunk().await.map_err(ApiError::of)? else {
+                return Ok((!line.is_empty()).then_some(line));
+            };
+            self.unread = chunk;
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! The life of one attempt: its Job is created or found again, followed to its end, and deleted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock as _, OutputSink};
+use escapement_domain::agent::AgentEnd;
+use escapement_domain::agent::protocol::AttemptId;
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::timestamp::Span;
+use escapement_executor::RemoteOutput;
+use escapement_node::clock::SystemClock;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse, FusedFuture as _};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::api::{Api, Backoff, collection};
+use super::job::{ATTEMPT_LABEL, MASKED_KEY, NewJob, Terms, name_of, not_allowed};
+use super::logs::LogCopy;
+use super::status::{Status, Verdict, has_stopped, items, text};
+use crate::supervisor::end_of;
+
+/// How long the watches get to show that an attempt's objects are gone, before the API server is asked.
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
+/// How long the log of a deleted Pod may still arrive.
+const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an attempt that the cluster has given up may keep others from starting. Its deletion continues.
+const KILL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long after its Job an earlier instance may still create the Secret.
+const SECRET_DELAY_MAX: Span = Span::seconds(60);
+/// An exit that is noticed later than this counts at its own time.
+const NOTICE_DELAY_MAX: Span = Span::seconds(30);
+
+/// The copying of a log.
+struct Log<'a> {
+    copy: Fuse<BoxFuture<'a, Option<String>>>,
+    /// Why its end is missing.
+    problem: Option<String>,
+}
+
+impl Log<'_> {
+    async fn beside<T>(&mut self, mut work: BoxFuture<'_, T>) -> T {
+        loop {
+            tokio::select! {
+                biased;
+                problem = &mut self.copy => self.problem = problem,
+                done = &mut work => return done,
+            }
+        }
+    }
+
+    async fn finish(&mut self) {
+        if !self.copy.is_terminated() {
+            self.problem = (&mut self.copy).await;
+        }
+    }
+}
+
+/// What the watches, the agent's loop and the task of one attempt share.
+pub(super) struct Attempt {
+    pub(super) api: Arc<Api>,
+    pub(super) id: AttemptId,
+    pub(super) namespace: String,
+    pub(super) terms: Terms,
+    pub(super) status: watch::Sender<Status>,
+    pub(super) cancelled: CancellationToken,
+    pub(super) killed: CancellationToken,
+    pub(super) forgotten: CancellationToken,
+    /// Receives what it waits for, and `None` once it runs.
+    pub(super) report_wait: Box<dyn Fn(Option<&str>) + Send + Sync>,
+}
+
+impl Attempt {
+    fn path(&self, kind: &str) -> String {
+        format!("{}/{}", collection(&self.namespace, kind), name_of(self.id))
+    }
+
+    async fn insist(&self, method: Method, path: &str, query: &[(&str, &str)]) -> Option<Value> {
+        self.api.insist(method, path, query, None, &|error| (self.report_wait)(Some(error))).await
+    }
+
+    /// Reads its Pods directly, because the watch may be behind.
+    async fn read_pods(&self) -> Vec<Value> {
+        let selector = format!("{ATTEMPT_LABEL}={}", name_of(self.id));
+        let list = self
+            .insist(Method::GET, &collection(&self.namespace, "pods"), &[("labelSelector", &selector)])
+            .await;
+        let pods = items(&list.unwrap_or_default()["items"]).to_vec();
+        self.status
+            .send_modify(|status| pods.iter().for_each(|pod| status.take_pod(pod, &self.terms.container)));
+        pods
+    }
+
+    fn reason_to_stop(&self) -> Option<Verdict> {
+        let killed = self.killed.is_cancelled().then_some(Verdict::Lost);
+        let cancelled = self.cancelled.is_cancelled().then_some(Verdict::Cancelled);
+        killed.or(cancelled).or((SystemClock.now() >= self.terms.deadline()).then_some(Verdict::TimedOut))
+    }
+
+    /// A request is never abandoned, so that no Job appears after the attempt has ended.
+    async fn create_object(&self, kind: &str, object: &Value) -> Result<Value, Verdict> {
+        let mut backoff = Backoff::default();
+        loop {
+            let path = collection(&self.namespace, kind);
+            let error = match self
+                .api
+                .call(Method::POST, &path, &[("fieldValidation", "Strict")], Some(object))
+                .await
+            {
+                Ok(created) => return Ok(created),
+                Err(error) if error.is_transient() => error,
+                Err(error) => return Err(Verdict::Refused(format!("Kubernetes refuses the Job: {error}"))),
+            };
+            (self.report_wait)(Some(&error.message));
+            backoff.wait(&error).await;
+            // The request may have had its effect. A quota would then refuse the next one, before its name is checked.
+            if let Ok(found) = self.api.call(Method::GET, &self.path(kind), &[], None).await {
+                return Ok(found);
+            }
+            match self.reason_to_stop() {
+                Some(Verdict::TimedOut) => {
+                    return Err(Verdict::Refused(format!(
+                        "not started within {}: {error}",
+                        self.terms.timeout
+                    )));
+                }
+                stop => stop.map_or(Ok(()), Err)?,
+            }
+        }
+    }
+
+    /// The Secret comes second and belongs to the Job, so that it is never left behind.
+    async fn create(&self, new: NewJob) -> Result<(), Verdict> {
+        let job = self.create_object("jobs", &new.job).await?;
+        let Some(mut secret) = new.secret else { return Ok(()) };
+        let owner = json!({ "apiVersion": "batch/v1", "kind": "Job", "name": name_of(self.id), "uid": job["metadata"]["uid"] });
+        secret["metadata"]["ownerReferences"] = json!([owner]);
+        self.create_object("secrets", &secret).await.map(drop)
+    }
+
+    /// The values to mask in an attempt that another instance has started. `None` if its Secret does not exist.
+    async fn recall_secrets(&self) -> Option<Vec<String>> {
+        if !self.terms.has_secret {
+            return Some(Vec::new());
+        }
+        loop {
+            if let Some(secret) = self.insist(Method::GET, &self.path("secrets"), &[]).await {
+                return serde_json::from_slice(
+                    &BASE64_STANDARD.decode(text(&secret["data"][MASKED_KEY])).ok()?,
+                )
+                .ok();
+            }
+            if SystemClock.now().since(self.terms.started_at) > SECRET_DELAY_MAX
+                || self.reason_to_stop().is_some()
+            {
+                return None;
+            }
+            sleep(RECHECK_DELAY).await;
+        }
+    }
+
+    async fn await_verdict(&self) -> Verdict {
+        let (mut status, mut is_read) = (self.status.subscribe(), false);
+        let verdict = loop {
+            let known = status.borrow_and_update().clone();
+            if let Some(verdict) = known.verdict() {
+                break verdict;
+            }
+            let stop = self.reason_to_stop();
+            // The Pod may have ended by itself, and its Job tells too little.
+            if stop.is_some() || known.job_end.is_some() && !(is_read && known.has_pod) {
+                let has_pod = !self.read_pods().await.is_empty();
+                let known = status.borrow_and_update().clone();
+                if let Some(verdict) =
+                    known.verdict().or(known.verdict_without_pod().filter(|_| !has_pod)).or(stop)
+                {
+                    break verdict;
+                }
+                is_read = true;
+            }
+            if let wait @ Some(_) = known.wait() {
+                (self.report_wait)(wait.as_deref());
+            } else if known.has_started() {
+                (self.report_wait)(None);
+            }
+            tokio::select! {
+                _ = status.changed() => {}
+                () = self.cancelled.cancelled() => {}
+                () = self.killed.cancelled() => {}
+                () = SystemClock.sleep_until(self.terms.deadline()) => {}
+            }
+        };
+        // Kubernetes, or another instance, has enforced the timeout first.
+        let is_overdue =
+            SystemClock.now() >= self.terms.deadline() && status.borrow().job_end == Some(Verdict::TimedOut);
+        if is_overdue && matches!(verdict, Verdict::Disrupted(_)) { Verdict::TimedOut } else { verdict }
+    }
+
+    /// Deletes the Job, and waits until the watches show neither it nor its Pod, or for some time.
+    pub(super) async fn delete(&self) {
+        self.insist(Method::DELETE, &self.path("jobs"), &[("propagationPolicy", "Foreground")]).await;
+        let _ = timeout(
+            REMOVAL_CHECK_INTERVAL,
+            self.status.subscribe().wait_for(|it| !it.has_job && !it.has_pod),
+        )
+        .await;
+    }
+
+    /// Returns once nothing of the attempt can run any more.
+    async fn stop(&self) {
+        loop {
+            self.delete().await;
+            let has_job = self.insist(Method::GET, &self.path("jobs"), &[]).await.is_some();
+            if !has_job && self.read_pods().await.iter().all(has_stopped) {
+                return;
+            }
+            (self.report_wait)(Some("its Pod is being deleted"));
+            sleep(RECHECK_DELAY).await;
+        }
+    }
+
+    /// Without `masked`, the log is not read, because it may have secrets.
+    async fn follow(
+        &self,
+        created: Result<(), Verdict>,
+        masked: Option<Vec<String>>,
+        sink: Arc<dyn OutputSink>,
+    ) -> AgentEnd {
+        let output = RemoteOutput::new(sink, self.terms.output_bytes, masked.as_deref().unwrap_or_default());
+        let copy = LogCopy::new(&self.api, self.status.subscribe(), &output).run(&self.namespace);
+        let unmasked = std::future::ready(Some("the Secret of its Job is gone".to_owned()));
+        let mut log = Log {
+            copy: if masked.is_some() { copy.boxed() } else { unmasked.boxed() }.fuse(),
+            problem: None,
+        };
+        let mut verdict = match created {
+            Ok(()) => log.beside(self.await_verdict().boxed()).await,
+            Err(verdict) => verdict,
+        };
+        let known = self.status.borrow().clone();
+        if known.has_stopped() {
+            self.killed.run_until_cancelled(log.finish()).await;
+        }
+        if !matches!(verdict, Verdict::Exited(_)) {
+            log.beside(self.stop().boxed()).await;
+            let has_started = self.status.borrow().has_started();
+            let _ =
+                timeout(if has_started { LAST_LINES_TIMEOUT } else { Duration::ZERO }, log.finish()).await;
+        }
+        output.finish(SystemClock.now());
+        log.problem
+            .iter()
+            .for_each(|problem| output.system(format!("the output may be incomplete: {problem}")));
+        if let (Verdict::Exited(exit), None) = (&mut verdict, &masked) {
+            exit.result.clear();
+        }
+        self.end(verdict, known.wait(), &output)
+    }
+
+    fn end(&self, verdict: Verdict, wait: Option<String>, output: &RemoteOutput) -> AgentEnd {
+        let Terms { started_at, timeout, result_bytes_max, .. } = self.terms;
+        let failed = |class, error: String| AttemptFailure { class, ..AttemptFailure::new(error) };
+        let exited_at = if let Verdict::Exited(exit) = &verdict { exit.at } else { None };
+        let end = match verdict {
+            Verdict::Exited(exit) => {
+                let result = output
+                    .result(&exit.result, result_bytes_max)
+                    .or(Some(json!({ "exit_code": exit.code }).to_string()));
+                if exit.code == 0 {
+                    output.system(exit.description);
+                    AttemptEnd::Succeeded { result }
+                } else {
+                    AttemptFailure { result, ..failed(FailureClass::ExitCode(exit.code), exit.description) }
+                        .into()
+                }
+            }
+            Verdict::Disrupted(error) => failed(FailureClass::Died, error).into(),
+            Verdict::Refused(error) => not_allowed(error).into(),
+            Verdict::TimedOut => match wait {
+                Some(wait) => {
+                    failed(FailureClass::TimedOut, format!("not started within {timeout}: {wait}")).into()
+                }
+                None => AttemptEnd::overran(timeout),
+            },
+            Verdict::Cancelled => {
+                output.system("cancelled: its Job is deleted".into());
+                AttemptEnd::Cancelled
+            }
+            Verdict::Lost => return AgentEnd::Lost,
+        };
+        if let AttemptEnd::Failed(failure) = &end {
+            output.system(failure.error.clone());
+        }
+        let mut end = end_of(self.id, started_at, output.masked(end), result_bytes_max);
+        if let (AgentEnd::Finished(result), Some(at)) = (&mut end, exited_at)
+            && result.finished_at.since(at) > NOTICE_DELAY_MAX
+        {
+            result.finished_at = at.max(started_at);
+        }
+        end
+    }
+
+    /// Creates the Job, or continues with one that exists.
+    pub(super) async fn run(&self, new: Option<NewJob>, sink: Arc<dyn OutputSink>) -> AgentEnd {
+        let work = async {
+            let (masked, created) = match new {
+                Some(mut new) => (Some(std::mem::take(&mut new.masked)), self.create(new).boxed().await),
+                None => {
+                    let masked = self.recall_secrets().await;
+                    if masked.is_none() {
+                        self.read_pods().await;
+                    }
+                    // Without its Secret, the container would wait for ever.
+                    let can_run = masked.is_some() || self.status.borrow().has_started();
+                    (masked, can_run.then_some(()).ok_or(Verdict::Lost))
+                }
+            };
+            self.follow(created, masked, sink).await
+        };
+        let given_up = self.killed.cancelled().then(|()| sleep(KILL_TIMEOUT));
+        tokio::select! {
+            end = work => end,
+            () = given_up => AgentEnd::Lost,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! What an attempt needs whose container another system runs, such as Kubernetes: its values, and the handling of its output.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_actors::ports::{
+    AttemptEnd, AttemptFailure, AttemptOrder, Clock, Finished, OutputSink, OutputStream,
+};
+use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::task::action::{Action, ContainerAction};
+use escapement_domain::timestamp::Timestamp;
+use parking_lot::Mutex;
+
+use crate::mask::Mask;
+use crate::output::Transcript;
+use crate::process::{own_variables, parse_file};
+use crate::secrets::substitute;
+use crate::{IdTokenSource, SecretSource, failure, items, with_checked_values};
+
+/// Whether a text can name a Kubernetes namespace: it is a DNS label.
+#[must_use]
+pub fn is_kubernetes_name(text: &str) -> bool {
+    (1..=63).contains(&text.len())
+        && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && text.trim_matches('-') == text
+}
+
+/// Returns an order's container with its references replaced, and those of the scheduler's variables that name no file.
+///
+/// # Errors
+/// The failure of an attempt that lacks a value or a secret.
+pub fn prepare_remote_container(
+    order: &AttemptOrder,
+    secrets: &SecretSource,
+    id_tokens: &IdTokenSource,
+) -> Result<(ContainerAction, BTreeMap<String, String>), AttemptFailure> {
+    let mut action = order.action.clone();
+    if let Some(values) = &order.values {
+        action = with_checked_values(action, values).map_err(|error| failure(FailureClass::Inputs, error))?;
+    }
+    substitute(&mut action, order, secrets, &|_| Ok(()), id_tokens)?;
+    let Action::Container(container, _) = action else {
+        return Err(failure(FailureClass::NotAllowed, "it is not a container"));
+    };
+    let mut variables = own_variables(order, Path::new(""));
+    variables.retain(|name, _| !name.ends_with("_FILE") && name != "ESCAPEMENT_ARTIFACTS");
+    Ok((container, variables))
+}
+
+/// The time of the last line.
+#[derive(Default)]
+struct LineClock(Mutex<Timestamp>);
+
+impl Clock for LineClock {
+    fn now(&self) -> Timestamp {
+        *self.0.lock()
+    }
+
+    fn monotonic(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// Masks, splits and limits lines of output. The same lines with the same times always give the same chunks.
+#[non_exhaustive]
+pub struct RemoteOutput {
+    transcript: Transcript,
+    clock: Arc<LineClock>,
+}
+
+impl RemoteOutput {
+    /// Output of at most `bytes_max`, in which these values are masked.
+    #[must_use]
+    pub fn new(sink: Arc<dyn OutputSink>, bytes_max: usize, masked: &[String]) -> Self {
+        let (clock, mask) = (Arc::new(LineClock::default()), Mask::of(masked.iter().map(String::as_str)));
+        Self { transcript: Transcript::masked(sink, clock.clone(), bytes_max, mask), clock }
+    }
+
+    /// Takes a whole line, with or without its line feed.
+    pub fn line(&self, at: Timestamp, bytes: &[u8]) {
+        *self.clock.0.lock() = at;
+        self.transcript.whole_line(OutputStream::Stdout, bytes);
+    }
+
+    /// Writes the last lines of output that exceeds the limit. Later messages have this time.
+    pub fn finish(&self, at: Timestamp) {
+        *self.clock.0.lock() = at;
+        self.transcript.finish();
+    }
+
+    /// Writes a message from the scheduler.
+    pub fn system(&self, text: String) {
+        self.transcript.system(text);
+    }
+
+    /// The result that the container wrote, if it did. The output says why one is not stored.
+    #[must_use]
+    pub fn result(&self, text: &str, bytes_max: usize) -> Option<String> {
+        let text = Some(text).filter(|it| !it.trim().is_empty())?;
+        let result =
+            parse_file(|text| items::result_of_file(text, bytes_max), text.to_owned(), &self.transcript);
+        result.map_err(|error| self.system(format!("result not stored: {error}"))).ok()
+    }
+
+    /// Masks the result and the error of an end.
+    #[must_use]
+    pub fn masked(&self, end: AttemptEnd) -> Finished {
+        self.transcript.mask().finished(end.into())
+    }
+}

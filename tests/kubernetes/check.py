@@ -1,0 +1,333 @@
+"""Runs tasks as Jobs on a real Kubernetes cluster, with the agent and the roles of `packaging/kubernetes-agent.yaml`.
+
+Usage: check.py PROGRAM [CHECK...], as root. `.ci/long kubernetes` installs the programs that `cluster.py` starts.
+"""
+
+import collections
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from cluster import ADDRESS, BUSYBOX, Cluster, isolate, shell, until
+
+PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
+NODE = f"http://{ADDRESS}:7070"
+SECRET = "made-up-password"
+FINAL = ("succeeded", "failed", "timed_out", "cancelled", "lost")
+MANY = 1_000
+OUTAGE_SECONDS = 120
+
+
+def job(name, script, template=None, **fields):
+    """A task on the agent in the cluster. Fields of a container go to the action."""
+    in_action = {key: fields.pop(key) for key in ("image", "env", "limits", "kill_grace") if key in fields}
+    action = {"type": "container", "image": BUSYBOX, "command": ["sh", "-c", script], **in_action}
+    if template:
+        action["kubernetes"] = {"template": {"spec": template}}
+    return {"name": name, "trigger": {"type": "manual"}, "hosts": {"match": {"site": "inside"}},
+            "retry": {"max_attempts": 1}, "action": action, **fields}
+
+
+class Checks:
+    def __init__(self, program, work):
+        self.program, self.cluster = program, Cluster(work)
+        self.kubectl = self.cluster.kubectl
+        self.cluster.start(program, "dev", f"--listen={ADDRESS}:7070", "--insecure-listen", "--data=node", name="node")
+        until("the node is ready", self.is_up)
+        self.cli("secret", "put", "db", stdin=SECRET)
+        shell(f"strip -o escapement {program}", cwd=work)
+        libraries = {path.lstrip("/"): path for path in re.findall(r"/\S+", shell(f"ldd {program}"))}
+        self.cluster.add_image("escapement:latest", {"usr/bin/escapement": work / "escapement", **libraries}, {})
+        manifest = (PACKAGING / "kubernetes-agent.yaml").read_text().replace("http://escapement.default.svc:7070", NODE)
+        self.kubectl("apply", "--validate=strict", "-f-", stdin=manifest.replace("registry.example/jobs/*", "test.invalid/*"))
+        token = self.cli("agent", "token", "--name=kubernetes", "--label=site=inside")
+        self.kubectl("-n", "escapement", "create", "secret", "generic", "escapement-agent",
+                     "--from-file=join-token=/dev/stdin", stdin=token)
+        until("the agent has joined", lambda: "batch" in json.dumps(self.api("agents")))
+
+    def is_up(self):
+        try:
+            return self.api("agents")
+        except OSError:
+            return None
+
+    def token(self):
+        return (self.cluster.work / "node/admin.token").read_text().strip()
+
+    def cli(self, *arguments, stdin=None):
+        environment = {"ESCAPEMENT_ADDRESS": NODE, "ESCAPEMENT_TOKEN": self.token()}
+        done = subprocess.run([self.program, *arguments], input=stdin, env=environment, text=True, capture_output=True)
+        assert done.returncode == 0, f"{arguments}: {done.stderr}"
+        return done.stdout
+
+    def api(self, path, body=None):
+        headers = {"Authorization": f"Bearer {self.token()}", "Content-Type": "application/json"}
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"{NODE}/api/{path}", data, headers)
+        try:
+            return json.load(urllib.request.urlopen(request, timeout=60))
+        except urllib.error.HTTPError as error:
+            raise AssertionError(f"{path}: {error.read()}") from error
+
+    def start(self, task):
+        return self.api(f"scheduled-tasks/{self.api('scheduled-tasks/', task)['id']}/run", {})["id"]
+
+    def output(self, execution):
+        return self.cli("logs", execution)
+
+    def await_output(self, execution, text):
+        until(f"the output has `{text}`", lambda: text in self.output(execution))
+
+    def await_wait(self, execution, text):
+        until(f"it waits for `{text}`", lambda: text in json.dumps(self.api(f"executions/{execution}")["progress"]))
+
+    def ended(self, execution, status, error=""):
+        until("it has ended", lambda: self.api(f"executions/{execution}")["status"] in FINAL, 180)
+        row = self.api(f"executions/{execution}")
+        assert row["status"] == status and error in (row["error"] or ""), row
+        return row
+
+    def objects(self, kinds, execution=""):
+        return [it for it in self.cluster.items(kinds, "-n", "batch") if f"esc-{execution}" in it["metadata"]["name"]]
+
+    def requests(self):
+        return [json.loads(line) for line in (self.cluster.work / "audit.log").read_text().splitlines()]
+
+    def scale_agent(self, replicas):
+        self.kubectl("-n", "escapement", "scale", "deployment/escapement-agent", f"--replicas={replicas}")
+        until("the agent has scaled", lambda: len(self.cluster.items("pods", "-n", "escapement")) == replicas)
+
+    def check_the_manifest_of_the_nodes(self):
+        self.kubectl("create", "namespace", "nodes")
+        self.kubectl("label", "namespace", "nodes", "pod-security.kubernetes.io/enforce=restricted")
+        self.kubectl("-n", "nodes", "apply", "--validate=strict", "-f", str(PACKAGING / "kubernetes.yaml"))
+        until("its Pods are admitted", lambda: len(self.cluster.items("pods", "-n", "nodes")) == 3)
+
+    def check_output_result_and_secrets(self):
+        script = """echo "$DB $0" '$(HOME) $$'; echo "{\\"bytes\\": ${#DB}}" >$ESCAPEMENT_RESULT_FILE; sleep 3; printf end"""
+        task = job("secrets", script, env={"DB": "{{secrets.db}}"})
+        task["action"]["command"].append("as-{{secrets.db}}")
+        execution = self.start(task)
+        self.await_output(execution, "*** as-*** $(HOME) $$")
+        specifications = self.objects("jobs,pods", execution)
+        assert len(specifications) == 2 and SECRET not in json.dumps(specifications), specifications
+        assert self.ended(execution, "succeeded")["result"] == {"bytes": len(SECRET)}
+        assert "end" in self.output(execution)
+        largest = self.start(job("large", """printf '"%04094d"' 7 >$ESCAPEMENT_RESULT_FILE"""))
+        assert len(self.ended(largest, "succeeded")["result"]) == 4_094
+
+    def check_failures_are_named(self):
+        init = {"initContainers": [{"name": "setup", "image": BUSYBOX, "command": ["sh", "-c", "echo no luck; exit 4"]}]}
+        cases = {
+            "exit code 3": job("exit", "exit 3", retry={"max_attempts": 2, "initial_delay": "1s"}),
+            "OOMKilled": job("memory", "sleep 1; exec dd if=/dev/zero of=/dev/null bs=200M", limits={"memory": "32MiB"}),
+            "exit code 4 of the container `setup`": job("init", "true", init),
+            "InvalidImageName": job("image", "true", image="test.invalid/UPPER"),
+            'unknown field "spec.template.spec.containers[0].workDir"': job("typo", "true", {"containers": [{"workDir": "/"}]}),
+            "kubernetes.privileged": job("privileged", "true", {"containers": [{"securityContext": {"privileged": True}}]}),
+            "kubernetes.service_accounts": job("account", "true", {"serviceAccountName": "other"}),
+        }
+        executions = {error: self.start(task) for error, task in cases.items()}
+        rows = [self.ended(execution, "failed", error) for error, execution in executions.items()]
+        assert rows[0]["attempt"] == 2 and "no luck" in self.output(rows[2]["id"])
+
+    def check_waits_are_named(self):
+        cases = {
+            "Unschedulable": job("nowhere", "true", {"nodeSelector": {"disk": "none"}}, timeout="8s"),
+            "ImagePull": job("missing", "true", image="test.invalid/missing:1", timeout="8s"),
+            "FailedMount": job("volume", "true", {"volumes": [{"name": "v", "configMap": {"name": "none"}}],
+                               "containers": [{"volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}, timeout="8s"),
+        }
+        executions = {reason: self.start(task) for reason, task in cases.items()}
+        for reason, execution in executions.items():
+            self.await_wait(execution, reason)
+        for reason, execution in executions.items():
+            self.ended(execution, "timed_out", reason)
+        for name, resource in [("pods", "pods"), ("jobs", "count/jobs.batch")]:
+            self.kubectl("-n", "batch", "create", "quota", name, f"--hard={resource}=0")
+            until("the quota counts", lambda: self.cluster.items("quota", "-n", "batch")[0]["status"].get("used"))
+            execution = self.start(job(f"quota-{name}", "true"))
+            self.await_wait(execution, "exceeded quota")
+            self.kubectl("-n", "batch", "delete", "quota", name)
+            self.ended(execution, "succeeded")
+
+    def check_cancel_timeout_and_eviction(self):
+        stubborn = "echo started; while :; do sleep 1; done"
+        slow = self.start(job("slow", stubborn, timeout="5s", kill_grace="3s", retry={"max_attempts": 2, "initial_delay": "1ms"}))
+
+        def has_timed_out():
+            pods = self.objects("pods", slow)
+            assert len(pods) <= 1, pods
+            return self.api(f"executions/{slow}")["status"] == "timed_out"
+
+        until("both attempts have timed out", has_timed_out)
+        assert self.api(f"executions/{slow}")["attempt"] == 2 and not self.objects("jobs,pods", slow)
+        polite = "trap 'echo stopping; exit 0' TERM; " + stubborn
+        cancelled, evicted = self.start(job("cancelled", polite)), self.start(job("evicted", polite))
+        for execution in (cancelled, evicted):
+            self.await_output(execution, "started")
+        self.cli("execution", "cancel", cancelled)
+        self.ended(cancelled, "cancelled")
+        assert not self.objects("jobs,pods", cancelled) and "stopping" in self.output(cancelled)
+        pod = self.objects("pods", evicted)[0]["metadata"]["name"]
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+        self.kubectl("create", f"--raw=/api/v1/namespaces/batch/pods/{pod}/eviction", "-f-", stdin=json.dumps(eviction))
+        self.ended(evicted, "failed", "EvictionByEvictionAPI")
+
+    def counter(self, name, count, **fields):
+        script = f"for n in $(seq {count}); do echo line $n $DB; sleep 0.2; done"
+        execution = self.start(job(name, script, env={"DB": "{{secrets.db}}"}, **fields))
+        self.await_output(execution, "line 5 ")
+        return execution
+
+    def assert_counted_once(self, execution, count):
+        assert self.ended(execution, "succeeded")["attempt"] == 1
+        lines = re.findall(r"line .*", self.output(execution))
+        assert lines == [f"line {number} ***" for number in range(1, count + 1)], lines
+
+    def check_an_agent_that_loses_its_disk(self):
+        # Both outlast `lost_after`, and one ends while the agent is away.
+        long, short = self.counter("long", 200, lost_after="5s"), self.counter("short", 30, lost_after="5s")
+        self.scale_agent(0)
+        until("the short one has ended", lambda: self.objects("jobs", short)[0]["status"].get("succeeded"))
+        until("the cluster misses them", lambda: "AttemptUnreachable" in json.dumps(self.api("audit/events?limit=1000")))
+        self.scale_agent(1)
+        self.assert_counted_once(short, 30)
+        self.kubectl("-n", "escapement", "delete", "pods", "--all", "--force")
+        self.assert_counted_once(long, 200)
+
+    def check_an_api_server_that_is_down(self):
+        running, ending = self.counter("through", 5 * OUTAGE_SECONDS + 100), self.counter("during", 50)
+        self.cluster.kill("kube-apiserver")
+        back_at, early = time.monotonic() + OUTAGE_SECONDS, self.start(job("early", "true"))
+        self.await_wait(early, "cannot reach the Kubernetes API server")
+        until("the agent is blocked", lambda: "blocked" in self.cli("agent", "list"))
+        late = self.start(job("late", "true"))
+        time.sleep(back_at - time.monotonic())
+        assert self.api(f"executions/{late}")["status"] == "queued"
+        self.cluster.start_api_server()
+        self.assert_counted_once(ending, 50)
+        self.assert_counted_once(running, 5 * OUTAGE_SECONDS + 100)
+        assert [self.ended(execution, "succeeded")["attempt"] for execution in (early, late)] == [1, 1]
+
+    def rotate_token(self):
+        """A token is valid only while the Secret exists to which it is bound."""
+        self.kubectl("-n", "escapement", "delete", "secret", "binding", "--ignore-not-found")
+        self.kubectl("-n", "escapement", "create", "secret", "generic", "binding")
+        token = self.kubectl("-n", "escapement", "create", "token", "escapement-agent",
+                             "--bound-object-kind=Secret", "--bound-object-name=binding")
+        (self.cluster.work / "token").write_text(token)
+
+    def start_outside(self, name="outside"):
+        self.cluster.start(self.program, "agent", "run", "--config=outside.toml", f"--data={name}", name=name)
+
+    def check_many_jobs_throttling_and_tokens_with_a_kubeconfig(self):
+        work = self.cluster.work
+        self.rotate_token()
+        self.cluster.write("outside.yaml", self.cluster.access({"tokenFile": "token"}))
+        (work / "join").write_text(self.cli("agent", "token", "--name=outside"))
+        (work / "outside.toml").write_text(f"""addresses = ["{NODE}"]\nname = "outside"\njoin_file = "join"
+            execution = {{ container_images = ["{BUSYBOX}"], slots = {MANY + 1} }}
+            kubernetes = {{ namespaces = ["batch"], kubeconfig = "outside.yaml" }}""")
+        self.start_outside()
+        hosts = {"names": ["outside"]}
+        kept = self.counter("kept", 100, hosts=hosts)
+        shell("cp -a outside copy", cwd=work)
+        self.start_outside("copy")
+        assert self.cluster.processes["copy"].wait(60) == 1
+        self.assert_counted_once(kept, 100)
+
+        self.rotate_token()
+        # The server remembers a valid token for some seconds.
+        while "invalid bearer token" not in (work / "kube-apiserver.log").read_text():
+            self.ended(self.start(job(f"token-{time.time_ns()}", "true", hosts=hosts)), "succeeded")
+        self.throttle(hosts)
+
+        before, step = len(self.requests()), job("", "true", {"nodeSelector": {"disk": "none"}})["action"]
+        steps = {"wait": {"matrix": {"n": list(range(MANY))}, "action": step}}
+        run = self.start({"name": "many", "trigger": {"type": "manual"}, "timeout": "1h", "hosts": hosts, "steps": steps})
+        until("all have Pods", lambda: len(self.kubectl("-n", "batch", "get", "pods", "-oname").split()) >= MANY, 300)
+        # Its lists now have several pages.
+        self.cluster.kill("outside")
+        self.start_outside()
+        until("it has found them", lambda: (work / "outside.log").read_text().count("reattaching") >= MANY)
+        time.sleep(15)
+        verbs = collections.Counter(it["verb"] for it in self.requests()[before:] if it["stage"] == "RequestReceived")
+        print(f"  requests for {MANY} Jobs and a restart: {dict(verbs)}")
+        assert verbs["create"] == MANY and verbs["get"] + verbs["list"] + verbs["watch"] < 50, verbs
+        assert not verbs["delete"] and "is_lost=true" not in (work / "outside.log").read_text()
+        self.cli("execution", "cancel", run)
+        self.ended(run, "cancelled")
+
+    def throttle(self, hosts):
+        """The server's own flow control refuses every request of the agents."""
+        limited = {"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"}}
+        rule = {"verbs": ["create"], "apiGroups": ["batch"], "resources": ["jobs"], "namespaces": ["*"]}
+        subject = {"kind": "Group", "group": {"name": "system:serviceaccounts:escapement"}}
+        schema = {"matchingPrecedence": 100, "priorityLevelConfiguration": {"name": "none"},
+                  "rules": [{"subjects": [subject], "resourceRules": [rule]}]}
+        for kind, spec in [("PriorityLevelConfiguration", {"type": "Limited", "limited": limited}), ("FlowSchema", schema)]:
+            document = {"apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": kind, "metadata": {"name": "none"}}
+            self.kubectl("apply", "-f-", stdin=json.dumps({**document, "spec": spec}))
+        self.kubectl("wait", "flowschema/none", "--for=condition=Dangling=False")
+        steps = {"it": {"matrix": {"n": list(range(12))}, "action": job("", "true")["action"]}}
+        run = self.start({"name": "throttled", "trigger": {"type": "manual"}, "hosts": hosts, "steps": steps})
+        until("a request is throttled", lambda: any(it.get("responseStatus", {}).get("code") == 429 for it in self.requests()))
+        self.kubectl("delete", "flowschema/none")
+        self.ended(run, "succeeded")
+
+    def check_an_imported_cron_job(self):
+        self.kubectl("-n", "batch", "create", "cronjob", "report", f"--image={BUSYBOX}", "--schedule=* * * * *",
+                     "--", "sh", "-c", "echo in $(NAMESPACE)")
+        variable = {"name": "NAMESPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}
+        patch = [{"op": "add", "path": "/spec/jobTemplate/spec/template/spec/containers/0/env", "value": [variable]}]
+        self.kubectl("-n", "batch", "patch", "cronjob", "report", "--type=json", f"--patch={json.dumps(patch)}")
+        tasks = self.cli("import", "kubernetes", "-", "--job", "--host=kubernetes", "--strict", "--timezone=UTC",
+                         stdin=self.kubectl("-n", "batch", "get", "cronjobs", "-oyaml"))
+        self.kubectl("-n", "batch", "delete", "cronjob", "report")
+        self.cli("apply", "-f", "-", stdin=tasks)
+        created = self.api("scheduled-tasks/by-name/kubernetes-batch.report")["created_at"]
+        # As in the manual, an occurrence from before the task existed.
+        start = (datetime.fromisoformat(created) - timedelta(seconds=60)).isoformat()
+        self.cli("task", "backfill", "kubernetes-batch.report", "--from", start, "--to", created, "--follow")
+        self.cli("task", "pause", "kubernetes-batch.report")
+        self.await_output("kubernetes-batch.report", "in batch")
+
+    def assert_nothing_is_left(self):
+        until("nothing is left", lambda: not self.objects("jobs,pods,secrets"), 180)
+        created = [it["objectRef"]["name"] for it in self.requests()
+                   if it.get("responseStatus", {}).get("code") == 201 and it["objectRef"]["resource"] == "jobs"]
+        assert len(created) == len(set(created)), "a Job was created twice"
+
+
+def main():
+    isolate()
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as work:
+        try:
+            checks = Checks(str(Path(sys.argv[1]).resolve()), Path(work))
+            for name in [name for name in vars(Checks) if name.startswith("check_")]:
+                if len(sys.argv) == 2 or any(word in name for word in sys.argv[2:]):
+                    started = time.monotonic()
+                    getattr(checks, name)()
+                    checks.assert_nothing_is_left()
+                    print(f"ok: {name.removeprefix('check_').replace('_', ' ')} ({time.monotonic() - started:.0f} s)", flush=True)
+        except BaseException:
+            print(shell(f"tail -n 20 {work}/node.log {work}/outside.log /var/log/pods/escapement_*/*/*.log || true"))
+            raise
+        finally:
+            # This is the first process of its PID namespace, so only that namespace's other processes get the signal.
+            assert os.getpid() == 1
+            os.kill(-1, signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    main()
