@@ -115,6 +115,12 @@ mod tests {
     }
 
     #[test]
+    fn a_node_can_listen_on_all_interfaces() {
+        let listen = SocketAddr::from(([0, 0, 0, 0], 7070));
+        Config::dev(listen, crate::runtime::unused_by_dev(listen), Path::new("data"), []).expect("valid");
+    }
+
+    #[test]
     fn a_file_adds_to_the_defaults_and_its_paths_are_relative_to_it() {
         let text =
             "[email]\nserver = \"smtp://localhost\"\nfrom = \"a@example.com\"\npassword_file = \"secret\"";

@@ -93,7 +93,8 @@ pub struct ServerOptions {
 
 /// A placeholder peer address for a development node, which has no peers.
 pub(crate) fn unused_by_dev(listen: SocketAddr) -> SocketAddr {
-    SocketAddr::new(listen.ip(), 1)
+    // A peer address cannot be 0.0.0.0, on which the container image listens.
+    SocketAddr::new(if listen.ip().is_unspecified() { [127, 0, 0, 1].into() } else { listen.ip() }, 1)
 }
 
 /// Runs a development node until it is signalled to stop.
