@@ -33,8 +33,14 @@ def job(name, script, template=None, **fields):
     action = {"type": "container", "image": BUSYBOX, "command": ["sh", "-c", script], **in_action}
     if template:
         action["kubernetes"] = {"template": {"spec": template}}
-    return {"name": name, "trigger": {"type": "manual"}, "hosts": {"match": {"site": "inside"}},
-            "retry": {"max_attempts": 1}, "action": action, **fields}
+    return {
+        "name": name,
+        "trigger": {"type": "manual"},
+        "hosts": {"match": {"site": "inside"}},
+        "retry": {"max_attempts": 1},
+        "action": action,
+        **fields,
+    }
 
 
 class Checks:
@@ -48,10 +54,20 @@ class Checks:
         libraries = {path.lstrip("/"): path for path in re.findall(r"/\S+", shell(f"ldd {program}"))}
         self.cluster.add_image("escapement:latest", {"usr/bin/escapement": work / "escapement", **libraries}, {})
         manifest = (PACKAGING / "kubernetes-agent.yaml").read_text().replace("http://escapement.default.svc:7070", NODE)
-        self.kubectl("apply", "--validate=strict", "-f-", stdin=manifest.replace("registry.example/jobs/*", "test.invalid/*"))
+        self.kubectl(
+            "apply", "--validate=strict", "-f-", stdin=manifest.replace("registry.example/jobs/*", "test.invalid/*")
+        )
         token = self.cli("agent", "token", "--name=kubernetes", "--label=site=inside")
-        self.kubectl("-n", "escapement", "create", "secret", "generic", "escapement-agent",
-                     "--from-file=join-token=/dev/stdin", stdin=token)
+        self.kubectl(
+            "-n",
+            "escapement",
+            "create",
+            "secret",
+            "generic",
+            "escapement-agent",
+            "--from-file=join-token=/dev/stdin",
+            stdin=token,
+        )
         until("the agent has joined", lambda: "batch" in json.dumps(self.api("agents")))
 
     def is_up(self):
@@ -113,7 +129,9 @@ class Checks:
         until("its Pods are admitted", lambda: len(self.cluster.items("pods", "-n", "nodes")) == 3)
 
     def check_output_result_and_secrets(self):
-        script = """echo "$DB $0" '$(HOME) $$'; echo "{\\"bytes\\": ${#DB}}" >$ESCAPEMENT_RESULT_FILE; sleep 3; printf end"""
+        script = (
+            """echo "$DB $0" '$(HOME) $$'; echo "{\\"bytes\\": ${#DB}}" >$ESCAPEMENT_RESULT_FILE; sleep 3; printf end"""
+        )
         task = job("secrets", script, env={"DB": "{{secrets.db}}"})
         task["action"]["command"].append("as-{{secrets.db}}")
         execution = self.start(task)
@@ -126,14 +144,22 @@ class Checks:
         assert len(self.ended(largest, "succeeded")["result"]) == 4_094
 
     def check_failures_are_named(self):
-        init = {"initContainers": [{"name": "setup", "image": BUSYBOX, "command": ["sh", "-c", "echo no luck; exit 4"]}]}
+        init = {
+            "initContainers": [{"name": "setup", "image": BUSYBOX, "command": ["sh", "-c", "echo no luck; exit 4"]}]
+        }
         cases = {
             "exit code 3": job("exit", "exit 3", retry={"max_attempts": 2, "initial_delay": "1s"}),
-            "OOMKilled": job("memory", "sleep 1; exec dd if=/dev/zero of=/dev/null bs=200M", limits={"memory": "32MiB"}),
+            "OOMKilled": job(
+                "memory", "sleep 1; exec dd if=/dev/zero of=/dev/null bs=200M", limits={"memory": "32MiB"}
+            ),
             "exit code 4 of the container `setup`": job("init", "true", init),
             "InvalidImageName": job("image", "true", image="test.invalid/UPPER"),
-            'unknown field "spec.template.spec.containers[0].workDir"': job("typo", "true", {"containers": [{"workDir": "/"}]}),
-            "kubernetes.privileged": job("privileged", "true", {"containers": [{"securityContext": {"privileged": True}}]}),
+            'unknown field "spec.template.spec.containers[0].workDir"': job(
+                "typo", "true", {"containers": [{"workDir": "/"}]}
+            ),
+            "kubernetes.privileged": job(
+                "privileged", "true", {"containers": [{"securityContext": {"privileged": True}}]}
+            ),
             "kubernetes.service_accounts": job("account", "true", {"serviceAccountName": "other"}),
         }
         executions = {error: self.start(task) for error, task in cases.items()}
@@ -141,11 +167,25 @@ class Checks:
         assert rows[0]["attempt"] == 2 and "no luck" in self.output(rows[2]["id"])
 
     def check_waits_are_named(self):
+        sleeper = {"image": BUSYBOX, "command": ["sleep", "1000"]}
         cases = {
             "Unschedulable": job("nowhere", "true", {"nodeSelector": {"disk": "none"}}, timeout="8s"),
+            "exit code 5, but the container `side` still runs": job(
+                "sidecar", "exit 5", {"containers": [{}, {"name": "side", **sleeper}]}, timeout="8s", kill_grace="1s"
+            ),
+            "the init container `slow`": job(
+                "init-hangs", "true", {"initContainers": [{"name": "slow", **sleeper}]}, timeout="8s", kill_grace="1s"
+            ),
             "ImagePull": job("missing", "true", image="test.invalid/missing:1", timeout="8s"),
-            "FailedMount": job("volume", "true", {"volumes": [{"name": "v", "configMap": {"name": "none"}}],
-                               "containers": [{"volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}, timeout="8s"),
+            "FailedMount": job(
+                "volume",
+                "true",
+                {
+                    "volumes": [{"name": "v", "configMap": {"name": "none"}}],
+                    "containers": [{"volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
+                },
+                timeout="8s",
+            ),
         }
         executions = {reason: self.start(task) for reason, task in cases.items()}
         for reason, execution in executions.items():
@@ -162,7 +202,9 @@ class Checks:
 
     def check_cancel_timeout_and_eviction(self):
         stubborn = "echo started; while :; do sleep 1; done"
-        slow = self.start(job("slow", stubborn, timeout="5s", kill_grace="3s", retry={"max_attempts": 2, "initial_delay": "1ms"}))
+        slow = self.start(
+            job("slow", stubborn, timeout="5s", kill_grace="3s", retry={"max_attempts": 2, "initial_delay": "1ms"})
+        )
 
         def has_timed_out():
             pods = self.objects("pods", slow)
@@ -183,6 +225,26 @@ class Checks:
         self.kubectl("create", f"--raw=/api/v1/namespaces/batch/pods/{pod}/eviction", "-f-", stdin=json.dumps(eviction))
         self.ended(evicted, "failed", "EvictionByEvictionAPI")
 
+    def check_a_pod_that_is_deleted_while_the_agent_is_away(self):
+        execution = self.start(job("unseen", "trap 'exit 0' TERM; echo started; while :; do sleep 1; done"))
+        self.await_output(execution, "started")
+        self.scale_agent(0)
+        self.kubectl("-n", "batch", "delete", "pods", "--all")
+        self.scale_agent(1)
+        self.ended(execution, "failed", "may be incomplete")
+
+    def check_a_forced_cancellation_delays_only_its_task(self):
+        first = self.start(job("stubborn", "echo started; sleep 1000", kill_grace="20s"))
+        self.await_output(first, "started")
+        self.cli("execution", "cancel", first, "--force")
+        second = self.cli("task", "run", "stubborn", "-q").strip()
+        self.await_wait(second, "an earlier Job of its task")
+        self.ended(self.start(job("other", "true")), "succeeded")
+        assert self.objects("pods", first) and not self.objects("jobs", second)
+        self.await_output(second, "started")
+        assert not self.objects("pods", first)
+        self.cli("execution", "cancel", second)
+
     def counter(self, name, count, **fields):
         script = f"for n in $(seq {count}); do echo line $n $DB; sleep 0.2; done"
         execution = self.start(job(name, script, env={"DB": "{{secrets.db}}"}, **fields))
@@ -199,7 +261,9 @@ class Checks:
         long, short = self.counter("long", 200, lost_after="5s"), self.counter("short", 30, lost_after="5s")
         self.scale_agent(0)
         until("the short one has ended", lambda: self.objects("jobs", short)[0]["status"].get("succeeded"))
-        until("the cluster misses them", lambda: "AttemptUnreachable" in json.dumps(self.api("audit/events?limit=1000")))
+        until(
+            "the cluster misses them", lambda: "AttemptUnreachable" in json.dumps(self.api("audit/events?limit=1000"))
+        )
         self.scale_agent(1)
         self.assert_counted_once(short, 30)
         self.kubectl("-n", "escapement", "delete", "pods", "--all", "--force")
@@ -207,6 +271,7 @@ class Checks:
 
     def check_an_api_server_that_is_down(self):
         running, ending = self.counter("through", 5 * OUTAGE_SECONDS + 100), self.counter("during", 50)
+        in_time = self.counter("in-time", 50, timeout=f"{OUTAGE_SECONDS}s")
         self.cluster.kill("kube-apiserver")
         back_at, early = time.monotonic() + OUTAGE_SECONDS, self.start(job("early", "true"))
         self.await_wait(early, "cannot reach the Kubernetes API server")
@@ -216,6 +281,7 @@ class Checks:
         assert self.api(f"executions/{late}")["status"] == "queued"
         self.cluster.start_api_server()
         self.assert_counted_once(ending, 50)
+        self.assert_counted_once(in_time, 50)
         self.assert_counted_once(running, 5 * OUTAGE_SECONDS + 100)
         assert [self.ended(execution, "succeeded")["attempt"] for execution in (early, late)] == [1, 1]
 
@@ -223,8 +289,15 @@ class Checks:
         """A token is valid only while the Secret exists to which it is bound."""
         self.kubectl("-n", "escapement", "delete", "secret", "binding", "--ignore-not-found")
         self.kubectl("-n", "escapement", "create", "secret", "generic", "binding")
-        token = self.kubectl("-n", "escapement", "create", "token", "escapement-agent",
-                             "--bound-object-kind=Secret", "--bound-object-name=binding")
+        token = self.kubectl(
+            "-n",
+            "escapement",
+            "create",
+            "token",
+            "escapement-agent",
+            "--bound-object-kind=Secret",
+            "--bound-object-name=binding",
+        )
         (self.cluster.work / "token").write_text(token)
 
     def start_outside(self, name="outside"):
@@ -238,6 +311,10 @@ class Checks:
         (work / "outside.toml").write_text(f"""addresses = ["{NODE}"]\nname = "outside"\njoin_file = "join"
             execution = {{ container_images = ["{BUSYBOX}"], slots = {MANY + 1} }}
             kubernetes = {{ namespaces = ["batch"], kubeconfig = "outside.yaml" }}""")
+        (work / "typo.toml").write_text((work / "outside.toml").read_text().replace('"batch"', '"batch", "typo"'))
+        self.cluster.start(self.program, "agent", "run", "--config=typo.toml", "--data=outside", name="typo")
+        assert self.cluster.processes["typo"].wait(60) == 1
+        assert "cannot use the namespace `typo`" in (work / "typo.log").read_text()
         self.start_outside()
         hosts = {"names": ["outside"]}
         kept = self.counter("kept", 100, hosts=hosts)
@@ -254,7 +331,9 @@ class Checks:
 
         before, step = len(self.requests()), job("", "true", {"nodeSelector": {"disk": "none"}})["action"]
         steps = {"wait": {"matrix": {"n": list(range(MANY))}, "action": step}}
-        run = self.start({"name": "many", "trigger": {"type": "manual"}, "timeout": "1h", "hosts": hosts, "steps": steps})
+        run = self.start(
+            {"name": "many", "trigger": {"type": "manual"}, "timeout": "1h", "hosts": hosts, "steps": steps}
+        )
         until("all have Pods", lambda: len(self.kubectl("-n", "batch", "get", "pods", "-oname").split()) >= MANY, 300)
         # Its lists now have several pages.
         self.cluster.kill("outside")
@@ -273,26 +352,54 @@ class Checks:
         limited = {"nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": {"type": "Reject"}}
         rule = {"verbs": ["create"], "apiGroups": ["batch"], "resources": ["jobs"], "namespaces": ["*"]}
         subject = {"kind": "Group", "group": {"name": "system:serviceaccounts:escapement"}}
-        schema = {"matchingPrecedence": 100, "priorityLevelConfiguration": {"name": "none"},
-                  "rules": [{"subjects": [subject], "resourceRules": [rule]}]}
-        for kind, spec in [("PriorityLevelConfiguration", {"type": "Limited", "limited": limited}), ("FlowSchema", schema)]:
+        schema = {
+            "matchingPrecedence": 100,
+            "priorityLevelConfiguration": {"name": "none"},
+            "rules": [{"subjects": [subject], "resourceRules": [rule]}],
+        }
+        for kind, spec in [
+            ("PriorityLevelConfiguration", {"type": "Limited", "limited": limited}),
+            ("FlowSchema", schema),
+        ]:
             document = {"apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": kind, "metadata": {"name": "none"}}
             self.kubectl("apply", "-f-", stdin=json.dumps({**document, "spec": spec}))
         self.kubectl("wait", "flowschema/none", "--for=condition=Dangling=False")
         steps = {"it": {"matrix": {"n": list(range(12))}, "action": job("", "true")["action"]}}
         run = self.start({"name": "throttled", "trigger": {"type": "manual"}, "hosts": hosts, "steps": steps})
-        until("a request is throttled", lambda: any(it.get("responseStatus", {}).get("code") == 429 for it in self.requests()))
+        until(
+            "a request is throttled",
+            lambda: any(it.get("responseStatus", {}).get("code") == 429 for it in self.requests()),
+        )
         self.kubectl("delete", "flowschema/none")
         self.ended(run, "succeeded")
 
     def check_an_imported_cron_job(self):
-        self.kubectl("-n", "batch", "create", "cronjob", "report", f"--image={BUSYBOX}", "--schedule=* * * * *",
-                     "--", "sh", "-c", "echo in $(NAMESPACE)")
+        self.kubectl(
+            "-n",
+            "batch",
+            "create",
+            "cronjob",
+            "report",
+            f"--image={BUSYBOX}",
+            "--schedule=* * * * *",
+            "--",
+            "sh",
+            "-c",
+            "echo in $(NAMESPACE)",
+        )
         variable = {"name": "NAMESPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}
         patch = [{"op": "add", "path": "/spec/jobTemplate/spec/template/spec/containers/0/env", "value": [variable]}]
         self.kubectl("-n", "batch", "patch", "cronjob", "report", "--type=json", f"--patch={json.dumps(patch)}")
-        tasks = self.cli("import", "kubernetes", "-", "--job", "--host=kubernetes", "--strict", "--timezone=UTC",
-                         stdin=self.kubectl("-n", "batch", "get", "cronjobs", "-oyaml"))
+        tasks = self.cli(
+            "import",
+            "kubernetes",
+            "-",
+            "--job",
+            "--host=kubernetes",
+            "--strict",
+            "--timezone=UTC",
+            stdin=self.kubectl("-n", "batch", "get", "cronjobs", "-oyaml"),
+        )
         self.kubectl("-n", "batch", "delete", "cronjob", "report")
         self.cli("apply", "-f", "-", stdin=tasks)
         created = self.api("scheduled-tasks/by-name/kubernetes-batch.report")["created_at"]
@@ -304,8 +411,11 @@ class Checks:
 
     def assert_nothing_is_left(self):
         until("nothing is left", lambda: not self.objects("jobs,pods,secrets"), 180)
-        created = [it["objectRef"]["name"] for it in self.requests()
-                   if it.get("responseStatus", {}).get("code") == 201 and it["objectRef"]["resource"] == "jobs"]
+        created = [
+            it["objectRef"]["name"]
+            for it in self.requests()
+            if it.get("responseStatus", {}).get("code") == 201 and it["objectRef"]["resource"] == "jobs"
+        ]
         assert len(created) == len(set(created)), "a Job was created twice"
 
 
@@ -319,7 +429,10 @@ def main():
                     started = time.monotonic()
                     getattr(checks, name)()
                     checks.assert_nothing_is_left()
-                    print(f"ok: {name.removeprefix('check_').replace('_', ' ')} ({time.monotonic() - started:.0f} s)", flush=True)
+                    print(
+                        f"ok: {name.removeprefix('check_').replace('_', ' ')} ({time.monotonic() - started:.0f} s)",
+                        flush=True,
+                    )
         except BaseException:
             print(shell(f"tail -n 20 {work}/node.log {work}/outside.log /var/log/pods/escapement_*/*/*.log || true"))
             raise

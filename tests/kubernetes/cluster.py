@@ -19,8 +19,14 @@ ADDRESS = "10.99.0.1"
 SERVICE_ADDRESS = "10.96.0.1"
 BUSYBOX = "test.invalid/busybox:1"
 # A kubelet would set these for the whole machine.
-KERNEL_SETTINGS = {"vm/overcommit_memory": 1, "vm/panic_on_oom": 0, "kernel/panic": 10, "kernel/panic_on_oops": 1,
-                   "kernel/keys/root_maxkeys": 1_000_000, "kernel/keys/root_maxbytes": 25_000_000}
+KERNEL_SETTINGS = {
+    "vm/overcommit_memory": 1,
+    "vm/panic_on_oom": 0,
+    "kernel/panic": 10,
+    "kernel/panic_on_oops": 1,
+    "kernel/keys/root_maxkeys": 1_000_000,
+    "kernel/keys/root_maxbytes": 25_000_000,
+}
 CGROUP = "escapement-test"
 
 
@@ -49,7 +55,8 @@ def isolate():
             shell(f"umount {path}; mount -t {kind} -o {options} {kind} {path}; mkdir -p {path}/{CGROUP}")
             if "cpuset" in options.split(","):
                 shell(f"cd {path}; cat cpuset.cpus >{CGROUP}/cpuset.cpus; cat cpuset.mems >{CGROUP}/cpuset.mems")
-    shell(f"""hostname node; ip link set lo up; ip address add {ADDRESS}/32 dev lo; ip address add {SERVICE_ADDRESS}/32 dev lo
+    shell(f"""hostname node; ip link set lo up
+        ip address add {ADDRESS}/32 dev lo; ip address add {SERVICE_ADDRESS}/32 dev lo
         for path in /run /var/lib /var/log; do mount -t tmpfs tmpfs $path; done; mount --make-rshared /""")
     for name, value in KERNEL_SETTINGS.items():
         copy = Path("/run", name.replace("/", "."))
@@ -64,26 +71,50 @@ class Cluster:
     def __init__(self, work):
         self.work, self.processes = work, {}
         self.kubeconfig = self.write("admin.yaml", self.access({"token": "admin"}))
-        shell(f"""openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
-            openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -CA ca.crt -CAkey ca.key -keyout api.key -out api.crt \
-                -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:{ADDRESS},IP:{SERVICE_ADDRESS}
-            echo admin,admin,admin,system:masters >tokens""", cwd=work, stderr=subprocess.DEVNULL)
+        shell(
+            f"""openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.crt
+            openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -CA ca.crt -CAkey ca.key \
+                -keyout api.key -out api.crt -addext basicConstraints=CA:FALSE \
+                -addext subjectAltName=IP:{ADDRESS},IP:{SERVICE_ADDRESS}
+            echo admin,admin,admin,system:masters >tokens""",
+            cwd=work,
+            stderr=subprocess.DEVNULL,
+        )
         rules = [{"level": "Metadata", "userGroups": ["system:serviceaccounts:escapement"]}]
-        self.write("audit.json", {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules,
-                                  "omitStages": ["ResponseStarted"]})
+        self.write(
+            "audit.json",
+            {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules, "omitStages": ["ResponseStarted"]},
+        )
         self.start("etcd", "--data-dir=/run/etcd")
         self.start_runtime()
         self.start_api_server()
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-        self.start("kube-controller-manager", *common, "--root-ca-file=ca.crt", "--kube-api-qps=200",
-                   "--kube-api-burst=200", "--service-account-private-key-file=api.key")
+        self.start(
+            "kube-controller-manager",
+            *common,
+            "--root-ca-file=ca.crt",
+            "--kube-api-qps=200",
+            "--kube-api-burst=200",
+            "--service-account-private-key-file=api.key",
+        )
         self.start("kube-scheduler", *common)
-        self.write("kubelet.json", {
-            "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "failSwapOn": False,
-            "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
-            "authorization": {"mode": "AlwaysAllow"}, "cgroupRoot": f"/{CGROUP}", "oomScoreAdj": 0,
-            "evictionHard": {"memory.available": "1Mi"}, "imageGCHighThresholdPercent": 100, "resolvConf": "",
-            "makeIPTablesUtilChains": False, "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock"})
+        self.write(
+            "kubelet.json",
+            {
+                "apiVersion": "kubelet.config.k8s.io/v1beta1",
+                "kind": "KubeletConfiguration",
+                "failSwapOn": False,
+                "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
+                "authorization": {"mode": "AlwaysAllow"},
+                "cgroupRoot": f"/{CGROUP}",
+                "oomScoreAdj": 0,
+                "evictionHard": {"memory.available": "1Mi"},
+                "imageGCHighThresholdPercent": 100,
+                "resolvConf": "",
+                "makeIPTablesUtilChains": False,
+                "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock",
+            },
+        )
         self.start("kubelet", "--config=kubelet.json", f"--kubeconfig={self.kubeconfig}", f"--node-ip={ADDRESS}")
         until("the node is ready", lambda: any(not node["spec"].get("taints") for node in self.items("nodes")))
 
@@ -93,9 +124,14 @@ class Cluster:
 
     def access(self, user):
         cluster = {"server": f"https://{ADDRESS}", "certificate-authority": str(self.work / "ca.crt")}
-        return {"apiVersion": "v1", "kind": "Config", "current-context": "test",
-                "clusters": [{"name": "test", "cluster": cluster}], "users": [{"name": "test", "user": user}],
-                "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}]}
+        return {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "test",
+            "clusters": [{"name": "test", "cluster": cluster}],
+            "users": [{"name": "test", "user": user}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        }
 
     def start(self, program, *arguments, name=None):
         name = name or program
@@ -107,13 +143,25 @@ class Cluster:
         self.processes[name].wait()
 
     def start_api_server(self):
-        self.start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--secure-port=443",
-                   f"--advertise-address={ADDRESS}", "--service-cluster-ip-range=10.96.0.0/16",
-                   "--tls-cert-file=api.crt", "--tls-private-key-file=api.key", "--token-auth-file=tokens",
-                   "--client-ca-file=ca.crt", "--authorization-mode=RBAC", "--service-account-issuer=https://test.invalid",
-                   "--service-account-key-file=api.crt", "--service-account-signing-key-file=api.key",
-                   "--kubelet-preferred-address-types=InternalIP", "--allow-privileged=true",
-                   "--audit-policy-file=audit.json", "--audit-log-path=audit.log")
+        self.start(
+            "kube-apiserver",
+            "--etcd-servers=http://127.0.0.1:2379",
+            "--secure-port=443",
+            f"--advertise-address={ADDRESS}",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            "--tls-cert-file=api.crt",
+            "--tls-private-key-file=api.key",
+            "--token-auth-file=tokens",
+            "--client-ca-file=ca.crt",
+            "--authorization-mode=RBAC",
+            "--service-account-issuer=https://test.invalid",
+            "--service-account-key-file=api.crt",
+            "--service-account-signing-key-file=api.key",
+            "--kubelet-preferred-address-types=InternalIP",
+            "--allow-privileged=true",
+            "--audit-policy-file=audit.json",
+            "--audit-log-path=audit.log",
+        )
         until("the API server is ready", lambda: self.kubectl("get", "--raw=/readyz", check=False) == "ok")
 
     def start_runtime(self):
@@ -145,12 +193,19 @@ class Cluster:
                 archive.addfile(link)
         layers = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer.getbuffer()).hexdigest()}"]}
         architecture = shell("dpkg --print-architecture").strip()
-        config = {"os": "linux", "architecture": architecture, "rootfs": layers,
-                  "config": {"Env": ["PATH=/usr/bin:/bin"], **settings}}
+        config = {
+            "os": "linux",
+            "architecture": architecture,
+            "rootfs": layers,
+            "config": {"Env": ["PATH=/usr/bin:/bin"], **settings},
+        }
         manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
         with tarfile.open(self.work / "image.tar", "w") as archive:
-            for member, content in [("layer.tar", layer.getvalue()), ("config.json", json.dumps(config).encode()),
-                                    ("manifest.json", json.dumps(manifest).encode())]:
+            for member, content in [
+                ("layer.tar", layer.getvalue()),
+                ("config.json", json.dumps(config).encode()),
+                ("manifest.json", json.dumps(manifest).encode()),
+            ]:
                 entry = tarfile.TarInfo(member)
                 entry.size = len(content)
                 archive.addfile(entry, io.BytesIO(content))

@@ -92,6 +92,10 @@ pub trait Supervisors: Send + Sync + 'static {
     fn waits(&self) -> Vec<(AttemptId, Arc<str>)> {
         Vec::new()
     }
+    /// Whether a started attempt waits for the killed ones of its task. Otherwise none starts while any is being killed.
+    fn waits_for_kills(&self) -> bool {
+        false
+    }
     /// Another instance serves the agent. Attempts that it shares with this one are no longer listed, so that they are not killed.
     fn yield_to_other_instance(&self) {}
 }

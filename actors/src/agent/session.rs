@@ -307,7 +307,8 @@ impl Session {
     /// Whether an attempt that the cluster has given up still runs. It may be an earlier occurrence of any task.
     fn is_killing(&self) -> bool {
         let is_running = |id| self.supervisors.attempts().iter().any(|it| it.id == id && it.end.is_none());
-        self.stopping.iter().any(|id| !self.known.contains_key(id) && is_running(*id))
+        !self.supervisors.waits_for_kills()
+            && self.stopping.iter().any(|id| !self.known.contains_key(id) && is_running(*id))
     }
 
     /// `is_accepted` is `None` if the cluster knows no acceptances.

@@ -157,9 +157,7 @@ async fn start(mut config: AgentConfig) -> Result<(HttpCluster, Arc<dyn Supervis
         .extend(namespaces.map(|it| (KUBERNETES_FACT.into(), it[..it.len().min(LABEL_BYTES_MAX)].into())));
     let failure = |error| Failure::file("open the journal in", &data, &error);
     let supervisors: Arc<dyn Supervisors> = match api.clone() {
-        Some(api) => Arc::new(
-            JobSupervisors::open(api, &data, &cluster.key, settings.programs).await.map_err(failure)?,
-        ),
+        Some(api) => Arc::new(JobSupervisors::open(api, &data, &cluster.key, settings.programs).await?),
         None => Arc::new(
             DiskSupervisors::open(&data, watch::channel(settings).1, cluster.input_source())
                 .map_err(failure)?,
@@ -196,7 +194,7 @@ async fn serve(config: AgentConfig) -> Result<(), Failure> {
     let file = data.join(KEY_FILE);
     let advice = match key_secret {
         Some(secret) => format!(
-            "run only one replica. If the agent was revoked, delete {} and `{KEY_FILE}` in the Secret {secret}, and pass a new join token",
+            "run only one replica. If the agent was revoked, delete {} and `{KEY_FILE}` in the Secret {secret}, end its attempts with `escapement execution cancel ID --force`, and pass a new join token",
             file.display()
         ),
         None => format!("to join again, delete {} and pass a new join token", file.display()),

@@ -20,6 +20,8 @@ pub(super) const LINE_BYTES_MAX: usize = 4 << 20;
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// The requests that wait for their response at once.
 const REQUESTS_MAX: usize = 16;
+/// How long after an outage the nodes of Kubernetes may take to report on their Pods.
+const RECOVERY: Duration = Duration::from_secs(45);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long credentials are used before they are read again, and how long once they have been rejected.
 const CREDENTIALS_AGE_MAX: Duration = Duration::from_secs(300);
@@ -91,6 +93,8 @@ pub(crate) struct Api {
     /// With the times at which they were read and expire.
     credentials: Mutex<(Credentials, Duration, Duration)>,
     requests: Semaphore,
+    /// Until when the status of Pods may be out of date because of an outage. It is the maximum during one.
+    recovers_at: parking_lot::Mutex<Duration>,
 }
 
 impl Api {
@@ -99,7 +103,22 @@ impl Api {
         let (credentials, now) =
             (Credentials::load(&settings).await.map_err(Failure::stopped)?, SystemClock.monotonic());
         let credentials = Mutex::new((credentials, now, now + CREDENTIALS_AGE_MAX));
-        Ok(Self { settings, credentials, requests: Semaphore::new(REQUESTS_MAX) })
+        Ok(Self {
+            settings,
+            credentials,
+            requests: Semaphore::new(REQUESTS_MAX),
+            recovers_at: Default::default(),
+        })
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        SystemClock.monotonic() < *self.recovers_at.lock()
+    }
+
+    fn note_contact(&self, is_reached: bool) {
+        let mut recovers_at = self.recovers_at.lock();
+        *recovers_at =
+            if is_reached { (*recovers_at).min(SystemClock.monotonic() + RECOVERY) } else { Duration::MAX };
     }
 
     async fn credentials(&self) -> Credentials {
@@ -134,7 +153,10 @@ impl Api {
         if let Some(body) = body {
             request = request.header(CONTENT_TYPE, kind).body(body.to_string());
         }
-        let error = match within_timeout(request.send()).await?.map_err(ApiError::of) {
+        let sent = within_timeout(request.send()).await.and_then(|sent| sent.map_err(ApiError::of));
+        // A log also fails to arrive if only its node is down.
+        self.note_contact(sent.is_ok() || path.ends_with("/log"));
+        let error = match sent {
             Ok(response) if response.status().is_success() => return Ok(response),
             Ok(response) => refusal(response).await,
             Err(error) => error,

@@ -31,12 +31,16 @@ const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// How long the log of a deleted Pod may still arrive.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an attempt that the cluster has given up may keep others from starting. Its deletion continues.
+/// How long an attempt that the cluster has given up may keep those of its task from starting. Its deletion continues.
 const KILL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long after its Job an earlier instance may still create the Secret.
 const SECRET_DELAY_MAX: Span = Span::seconds(60);
 /// An exit that is noticed later than this counts at its own time.
 const NOTICE_DELAY_MAX: Span = Span::seconds(30);
+/// A shorter result was not cut, unless the Pod has more than 12 containers.
+const CUT_RESULT_BYTES_MIN: usize = 1_024;
+
+type WaitReport = Box<dyn Fn(Option<&str>) + Send + Sync>;
 
 /// The copying of a log.
 struct Log<'a> {
@@ -72,9 +76,10 @@ pub(super) struct Attempt {
     pub(super) status: watch::Sender<Status>,
     pub(super) cancelled: CancellationToken,
     pub(super) killed: CancellationToken,
+    pub(super) ended: CancellationToken,
     pub(super) forgotten: CancellationToken,
     /// Receives what it waits for, and `None` once it runs.
-    pub(super) report_wait: Box<dyn Fn(Option<&str>) + Send + Sync>,
+    pub(super) report_wait: WaitReport,
 }
 
 impl Attempt {
@@ -124,20 +129,25 @@ impl Attempt {
             if let Ok(found) = self.api.call(Method::GET, &self.path(kind), &[], None).await {
                 return Ok(found);
             }
-            match self.reason_to_stop() {
-                Some(Verdict::TimedOut) => {
-                    return Err(Verdict::Refused(format!(
-                        "not started within {}: {error}",
-                        self.terms.timeout
-                    )));
-                }
-                stop => stop.map_or(Ok(()), Err)?,
-            }
+            self.continue_after(&error.message)?;
         }
+    }
+
+    /// Fails if the attempt must stop before it has a Pod.
+    fn continue_after(&self, wait: &str) -> Result<(), Verdict> {
+        let Some(stop) = self.reason_to_stop() else { return Ok(()) };
+        self.status.send_modify(|status| status.warning = Some(wait.into()));
+        Err(stop)
     }
 
     /// The Secret comes second and belongs to the Job, so that it is never left behind.
     async fn create(&self, new: NewJob) -> Result<(), Verdict> {
+        while !new.after.iter().all(CancellationToken::is_cancelled) {
+            let wait = "an earlier Job of its task is being deleted";
+            (self.report_wait)(Some(wait));
+            sleep(RECHECK_DELAY).await;
+            self.continue_after(wait)?;
+        }
         let job = self.create_object("jobs", &new.job).await?;
         let Some(mut secret) = new.secret else { return Ok(()) };
         let owner = json!({ "apiVersion": "batch/v1", "kind": "Job", "name": name_of(self.id), "uid": job["metadata"]["uid"] });
@@ -178,6 +188,9 @@ impl Attempt {
             if stop.is_some() || known.job_end.is_some() && !(is_read && known.has_pod) {
                 let has_pod = !self.read_pods().await.is_empty();
                 let known = status.borrow_and_update().clone();
+                // The container may have exited in time during an outage. If not, its node enforces the timeout too.
+                let is_stale = has_pod && self.api.is_recovering();
+                let stop = stop.filter(|it| *it != Verdict::TimedOut || !is_stale);
                 if let Some(verdict) =
                     known.verdict().or(known.verdict_without_pod().filter(|_| !has_pod)).or(stop)
                 {
@@ -190,11 +203,13 @@ impl Attempt {
             } else if known.has_started() {
                 (self.report_wait)(None);
             }
+            let (now, deadline) = (SystemClock.now(), self.terms.deadline());
+            let next = if now < deadline { deadline } else { now.plus(Span::seconds(1)) };
             tokio::select! {
                 _ = status.changed() => {}
                 () = self.cancelled.cancelled() => {}
                 () = self.killed.cancelled() => {}
-                () = SystemClock.sleep_until(self.terms.deadline()) => {}
+                () = SystemClock.sleep_until(next) => {}
             }
         };
         // Kubernetes, or another instance, has enforced the timeout first.
@@ -208,7 +223,7 @@ impl Attempt {
         self.insist(Method::DELETE, &self.path("jobs"), &[("propagationPolicy", "Foreground")]).await;
         let _ = timeout(
             REMOVAL_CHECK_INTERVAL,
-            self.status.subscribe().wait_for(|it| !it.has_job && !it.has_pod),
+            self.status.subscribe().wait_for(|it| !it.has_job && (!it.has_pod || it.has_stopped())),
         )
         .await;
     }
@@ -259,20 +274,26 @@ impl Attempt {
             .iter()
             .for_each(|problem| output.system(format!("the output may be incomplete: {problem}")));
         if let (Verdict::Exited(exit), None) = (&mut verdict, &masked) {
-            exit.result.clear();
+            let note = "its result and further output are withheld, because the Secret of its Job is gone";
+            exit.result = json!({ "exit_code": exit.code, "note": note }).to_string();
         }
-        self.end(verdict, known.wait(), &output)
+        self.end(verdict, &known, &output)
     }
 
-    fn end(&self, verdict: Verdict, wait: Option<String>, output: &RemoteOutput) -> AgentEnd {
+    fn end(&self, verdict: Verdict, known: &Status, output: &RemoteOutput) -> AgentEnd {
         let Terms { started_at, timeout, result_bytes_max, .. } = self.terms;
         let failed = |class, error: String| AttemptFailure { class, ..AttemptFailure::new(error) };
         let exited_at = if let Verdict::Exited(exit) = &verdict { exit.at } else { None };
         let end = match verdict {
             Verdict::Exited(exit) => {
-                let result = output
-                    .result(&exit.result, result_bytes_max)
-                    .or(Some(json!({ "exit_code": exit.code }).to_string()));
+                let result = output.result(&exit.result, result_bytes_max);
+                if result.is_none() && exit.result.len() >= CUT_RESULT_BYTES_MIN {
+                    output.system(
+                        "Kubernetes cuts a result to 4 KiB, or to 12 KiB divided by the number of containers"
+                            .into(),
+                    );
+                }
+                let result = result.or(Some(json!({ "exit_code": exit.code }).to_string()));
                 if exit.code == 0 {
                     output.system(exit.description);
                     AttemptEnd::Succeeded { result }
@@ -283,9 +304,10 @@ impl Attempt {
             }
             Verdict::Disrupted(error) => failed(FailureClass::Died, error).into(),
             Verdict::Refused(error) => not_allowed(error).into(),
-            Verdict::TimedOut => match wait {
+            Verdict::TimedOut => match known.wait() {
                 Some(wait) => {
-                    failed(FailureClass::TimedOut, format!("not started within {timeout}: {wait}")).into()
+                    let missed = if known.has_started() { "finished" } else { "started" };
+                    failed(FailureClass::TimedOut, format!("not {missed} within {timeout}: {wait}")).into()
                 }
                 None => AttemptEnd::overran(timeout),
             },

@@ -14,6 +14,7 @@ use escapement_executor::{ProcessRules, prepare_remote_container};
 use escapement_security::references;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use tokio_util::sync::CancellationToken;
 
 use super::KubernetesSettings;
 use super::policy::Policy;
@@ -36,6 +37,7 @@ const KEPT_SECONDS: u64 = 7 * 86_400;
 /// What any instance of the agent needs to follow a Job.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
+    pub(super) task: String,
     pub(super) started_at: Timestamp,
     pub(super) timeout: Span,
     pub(super) result_bytes_max: usize,
@@ -73,6 +75,8 @@ pub(super) struct NewJob {
     /// Without its owner, which is the Job.
     pub(super) secret: Option<Value>,
     pub(super) masked: Vec<String>,
+    /// The ends of the killed attempts of its task, which it must not overlap.
+    pub(super) after: Vec<CancellationToken>,
 }
 
 /// The agent for which Jobs are built.
@@ -124,7 +128,12 @@ fn template_of(action: &ContainerAction, job: &KubernetesJob) -> Result<Map<Stri
     container.entry("terminationMessagePath").or_insert("/dev/termination-log".into());
     object(container, "resources")?.extend(parsed(job.resources.as_ref()));
     if let Some(bytes) = action.limits.memory {
-        object(object(container, "resources")?, "limits")?.insert("memory".into(), bytes.to_string().into());
+        let limits = object(object(container, "resources")?, "limits")?;
+        if limits.insert("memory".into(), bytes.to_string().into()).is_some() {
+            return Err(
+                "the memory is limited both by `limits.memory` and under `kubernetes`: remove one".into()
+            );
+        }
     }
     for (index, mount) in action.mounts.iter().enumerate() {
         let name = format!("escapement-mount-{index}");
@@ -252,6 +261,7 @@ impl JobBuilder<'_> {
         let container = main_container(&mut template).map_err(not_allowed)?;
         variables.pass(container, [&written, &action], own).map_err(not_allowed)?;
         let terms = Terms {
+            task: order.task.to_string(),
             started_at: now,
             timeout: order.timeout,
             result_bytes_max: order.result_bytes_max,
@@ -259,12 +269,19 @@ impl JobBuilder<'_> {
             container: text(&container["name"]).to_owned(),
             has_secret: !variables.secret.is_empty(),
         };
-        let labels = json!({ AGENT_LABEL: self.agent, ATTEMPT_LABEL: name, "escapement/task": order.task.to_string() });
+        let labels = json!({ AGENT_LABEL: self.agent, ATTEMPT_LABEL: name, "escapement/task": terms.task });
         let metadata = json!({ "name": name, "labels": labels, "annotations": { TERMS_ANNOTATION: json!(terms).to_string() } });
         let job = job_of(template, &metadata, order.timeout).map_err(not_allowed)?;
         variables.secret.insert(MASKED_KEY.into(), json!(masked).to_string().into());
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata, "immutable": true, "stringData": variables.secret });
-        Ok(NewJob { namespace, job, secret: terms.has_secret.then_some(secret), terms, masked })
+        Ok(NewJob {
+            namespace,
+            job,
+            secret: terms.has_secret.then_some(secret),
+            terms,
+            masked,
+            after: Vec::new(),
+        })
     }
 }
 

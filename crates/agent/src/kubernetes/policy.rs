@@ -18,6 +18,7 @@ const POD_FIELDS: &str = "affinity automountServiceAccountToken containers dnsCo
     hostname imagePullSecrets initContainers nodeSelector os readinessGates resourceClaims resources runtimeClassName schedulerName \
     schedulingGates securityContext setHostnameAsFQDN shareProcessNamespace subdomain terminationGracePeriodSeconds tolerations \
     topologySpreadConstraints volumes";
+const PRIVILEGED_POD_FIELDS: &str = "hostIPC hostNetwork hostPID nodeName priorityClassName";
 const VOLUME_FIELDS: &str =
     "configMap downwardAPI emptyDir ephemeral hostPath name persistentVolumeClaim projected secret";
 const SECURITY_FIELDS: &str = "allowPrivilegeEscalation appArmorProfile capabilities fsGroup fsGroupChangePolicy readOnlyRootFilesystem \
@@ -98,6 +99,10 @@ impl Policy<'_> {
             ("hostPath", "path") => {
                 (self.allows_host_path(Path::new(name)), "list it in `execution.container_mounts`")
             }
+            ("", _) if !is_among(PRIVILEGED_POD_FIELDS, key) => (
+                settings.privileged || !is_privileged(parent, key, value),
+                "check its spelling; a field that the agent does not know needs `kubernetes.privileged`",
+            ),
             _ => (
                 settings.privileged || !is_privileged(parent, key, value),
                 "it needs `kubernetes.privileged`",

@@ -1,6 +1,6 @@
 //! Reads the status of a Job and its Pod: whether the attempt has ended and how, or what it waits for. Pure.
 
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 use serde_json::Value;
 
 /// The reasons of a waiting container that no later try changes.
@@ -9,6 +9,9 @@ const HOPELESS_WAITS: [&str; 2] = ["InvalidImageName", "ErrImageNeverPull"];
 const HOPELESS_REFUSALS: [&str; 3] = ["violates PodSecurity", "must specify", " is invalid: "];
 /// The reasons of the warnings that explain a wait.
 const WARNINGS: [&str; 4] = ["FailedCreate", "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"];
+/// How far the clock of a Pod's node may be behind the API server's.
+const CLOCK_SKEW_MAX: Span = Span::seconds(5);
+const DELETED: &str = "its Pod was deleted";
 
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
@@ -73,7 +76,7 @@ pub(super) struct Status {
     pub(super) pod: Option<Pod>,
     /// How its Job has ended. Only its Pod tells the details.
     pub(super) job_end: Option<Verdict>,
-    warning: Option<String>,
+    pub(super) warning: Option<String>,
 }
 
 pub(super) fn has_stopped(pod: &Value) -> bool {
@@ -104,9 +107,37 @@ fn disruption_of(pod: &Value) -> Option<String> {
     let status = &pod["status"];
     let cause = Some(status).filter(|it| it["phase"] == "Failed" && it["reason"].is_string());
     let cause = cause.or(condition(pod, "DisruptionTarget", "True"));
-    let is_deleted = pod["metadata"]["deletionTimestamp"].is_string() && !has_stopped(pod);
     let stopped = cause.map(|it| format!("Kubernetes stopped its Pod ({})", explained(it)));
-    stopped.or(is_deleted.then(|| "its Pod was deleted".into()))
+    stopped.or(deletion_of(pod).map(|_| DELETED.into()))
+}
+
+/// When its deletion was requested.
+fn deletion_of(pod: &Value) -> Option<Timestamp> {
+    let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
+    let end = Timestamp::parse(text(&pod["metadata"]["deletionTimestamp"])).ok()?;
+    Some(end.minus(Span(grace.saturating_mul(1_000))))
+}
+
+/// Whether all containers had exited before the Pod was deleted. After an outage, the deletion can be reported first.
+fn has_exited_before_deletion(pod: &Value) -> bool {
+    let containers = items(&pod["status"]["containerStatuses"]);
+    let is_earlier = |container: &Value| {
+        let times = exit_of(container, container).and_then(|exit| exit.at).zip(deletion_of(pod));
+        times.is_some_and(|(exit, deletion)| deletion.since(exit) > CLOCK_SKEW_MAX)
+    };
+    !containers.is_empty() && containers.iter().all(is_earlier)
+}
+
+/// The container that keeps the action's from starting, or the Pod from ending.
+fn obstacle_of(main: &Value, init: &[Value], others: &[Value]) -> Option<String> {
+    let runs = |it: &&Value| it["state"]["running"].is_object();
+    if let Some(exit) = exit_of(main, main) {
+        let name = text(&others.iter().find(runs)?["name"]);
+        return Some(format!("{}, but the container `{name}` still runs", exit.description));
+    }
+    let has_run = |it: &&Value| runs(it) || it["restartCount"].as_u64() > Some(0);
+    let name = text(&init.iter().rfind(has_run).filter(|_| !runs(&main))?["name"]);
+    Some(format!("the init container `{name}` has not finished"))
 }
 
 impl Pod {
@@ -126,6 +157,7 @@ impl Pod {
         // A program may exit with 0 when it is stopped. One that had already exited keeps its result.
         let is_late = earlier.has_exited && earlier.disruption.is_none();
         let disruption = earlier.disruption.or_else(|| disruption_of(pod).filter(|_| !is_late));
+        let disruption = disruption.filter(|it| it != DELETED || !has_exited_before_deletion(pod));
         let mut states = init.iter().chain(others).map(|it| &it["state"]["waiting"]);
         let waiting =
             states.find(|it| !matches!(text(&it["reason"]), "" | "ContainerCreating" | "PodInitializing"));
@@ -145,6 +177,8 @@ impl Pod {
             }
         };
         let logged = if has_started { Some(main) } else { failed.filter(|_| has_stopped(pod)) };
+        let wait =
+            waiting.or(condition(pod, "PodScheduled", "False")).filter(|_| !has_started).map(explained);
         Self {
             name: text(&pod["metadata"]["name"]).to_owned(),
             logged: earlier.logged.or(logged.map(|it| text(&it["name"]).to_owned())),
@@ -152,7 +186,7 @@ impl Pod {
             has_exited,
             disruption,
             verdict,
-            wait: waiting.or(condition(pod, "PodScheduled", "False")).map(explained),
+            wait: wait.or_else(|| obstacle_of(main, init, others)),
         }
     }
 }
@@ -163,9 +197,9 @@ impl Status {
             "DeadlineExceeded" => Verdict::TimedOut,
             _ => Verdict::Disrupted("its Pod failed, and was deleted".into()),
         });
-        let description = "exit code 0; its Pod was deleted, so its result is unknown".to_owned();
-        let complete = condition(job, "Complete", "True")
-            .map(|_| Verdict::Exited(Exit { description, ..Exit::default() }));
+        // A Job is also complete if its program exits with 0 when it is evicted.
+        let unknown = "its Pod was deleted before the agent saw it end, so its work may be incomplete";
+        let complete = condition(job, "Complete", "True").map(|_| Verdict::Disrupted(unknown.into()));
         (self.has_job, self.job_end) = (true, failed.or(complete));
     }
 
@@ -212,10 +246,10 @@ impl Status {
             .map(|end| disruption.filter(|_| end != Verdict::TimedOut).map_or(end, Verdict::Disrupted))
     }
 
-    /// Why its container has not started.
+    /// Why its container has not started, or why its Pod outlasts that.
     pub(super) fn wait(&self) -> Option<String> {
         let warning =
             self.warning.clone().filter(|it| self.pod.is_none() || !it.starts_with("FailedCreate:"));
-        self.pod.as_ref().and_then(|pod| pod.wait.clone()).or(warning).filter(|_| !self.has_started())
+        self.pod.as_ref().and_then(|pod| pod.wait.clone()).or(warning.filter(|_| !self.has_started()))
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use escapement_actors::agent::{LocalAttempt, Supervisors};
 use escapement_actors::ports::{Clock as _, OutputChunk, OutputSink};
+use escapement_client::failure::Failure;
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
 use escapement_domain::record::Hash;
@@ -18,10 +19,11 @@ use escapement_security::agent_credentials::AgentKey;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::api::{Api, collection};
+use super::api::{Api, ApiError, collection};
 use super::attempt::Attempt;
 use super::job::{AGENT_LABEL, JobBuilder, NewJob, Terms, attempt_of, name_of, not_allowed};
 use super::status::{Status, text};
@@ -102,11 +104,11 @@ impl JobSupervisors {
         data: &Path,
         key: &AgentKey,
         rules: ProcessRules,
-    ) -> io::Result<Self> {
+    ) -> Result<Self, Failure> {
         // The logs are read again.
         let spools = data.join("job-output");
         let _ = std::fs::remove_dir_all(&spools);
-        create_directory(&spools, PRIVATE)?;
+        create_directory(&spools, PRIVATE).map_err(|error| Failure::file("create", &spools, &error))?;
         let mut agent_label = Hash::of(format!("jobs of {}", key.digest()).as_bytes()).to_string();
         agent_label.truncate(AGENT_LABEL_BYTES);
         let (attempts, outages, is_replaced, changed) = Default::default();
@@ -114,9 +116,15 @@ impl JobSupervisors {
             Arc::new(Inner { api, rules, agent_label, spools, attempts, outages, is_replaced, changed });
         for namespace in &inner.api.settings.namespaces {
             for kind in [Kind::Job, Kind::Pod, Kind::Warning] {
-                let listed = CancellationToken::new();
-                tokio::spawn(inner.clone().watch(namespace.clone(), kind, listed.clone()));
-                listed.cancelled().await;
+                let (listed, mut lists) = unbounded_channel();
+                tokio::spawn(inner.clone().watch(namespace.clone(), kind, listed));
+                if let Some(Err(refusal)) = lists.recv().await {
+                    let failure =
+                        Failure::stopped(format!("cannot use the namespace `{namespace}`: {refusal}"));
+                    return Err(failure.advise(
+                        "check the credentials and the agent's role there, or `kubernetes.namespaces`",
+                    ));
+                }
             }
         }
         Ok(Self(inner))
@@ -133,7 +141,12 @@ impl Inner {
         self.attempts.lock().get(&id)?.attempt.clone()
     }
 
-    async fn watch(self: Arc<Self>, namespace: String, kind: Kind, listed: CancellationToken) {
+    async fn watch(
+        self: Arc<Self>,
+        namespace: String,
+        kind: Kind,
+        listed: UnboundedSender<Result<(), String>>,
+    ) {
         let own = format!("{AGENT_LABEL}={}", self.agent_label);
         let (name, selector) = match kind {
             Kind::Job => ("jobs", ("labelSelector", &*own)),
@@ -147,9 +160,13 @@ impl Inner {
             Change::Listed(names) => {
                 self.lose_others(&namespace, kind, names);
                 self.outages.lock().remove(&path);
-                listed.cancel();
+                // Only the start waits for it.
+                let _ = listed.send(Ok(()));
             }
             Change::Failed(error) => {
+                if let ApiError { status: Some(401 | 403), message, .. } = error {
+                    let _ = listed.send(Err(message.clone()));
+                }
                 let mut outages = self.outages.lock();
                 let (_, known) =
                     outages.entry(path.clone()).or_insert((SystemClock.monotonic(), String::new()));
@@ -246,7 +263,7 @@ impl Inner {
         new: Option<NewJob>,
     ) -> io::Result<Arc<Attempt>> {
         let (mut entry, inner) = (self.new_entry(id)?, self.clone());
-        let (cancelled, killed, forgotten) = Default::default();
+        let (cancelled, killed, ended, forgotten) = Default::default();
         let report_wait = Box::new(move |reason: Option<&str>| inner.note_wait(id, reason));
         let (api, status) = (self.api.clone(), watch::Sender::default());
         let attempt = Arc::new(Attempt {
@@ -257,6 +274,7 @@ impl Inner {
             status,
             cancelled,
             killed,
+            ended,
             forgotten,
             report_wait,
         });
@@ -267,6 +285,7 @@ impl Inner {
             let end = own.run(new, spool).await;
             tracing::info!(execution = %id.0, token = id.1, is_lost = end == AgentEnd::Lost, "attempt ended");
             inner.update(id, |entry| entry.end = Some(end));
+            own.ended.cancel();
             own.forgotten.cancelled().await;
             own.delete().await;
             inner.remove(id);
@@ -311,7 +330,11 @@ impl Supervisors for JobSupervisors {
             }),
         };
         match built {
-            Ok(new) => {
+            Ok(mut new) => {
+                for other in self.0.attempts.lock().values().filter_map(|entry| entry.attempt.as_ref()) {
+                    let is_in_the_way = other.terms.task == new.terms.task && other.killed.is_cancelled();
+                    new.after.extend(is_in_the_way.then(|| other.ended.clone()));
+                }
                 tracing::info!(execution = %id.0, token = id.1, namespace = new.namespace, job = name_of(id), "attempt started");
                 self.0.follow(id, new.namespace.clone(), new.terms.clone(), Some(new))?;
             }
@@ -369,6 +392,10 @@ impl Supervisors for JobSupervisors {
             .filter(|(_, entry)| entry.end.is_none())
             .filter_map(|(id, entry)| Some((*id, entry.wait.clone()?)))
             .collect()
+    }
+
+    fn waits_for_kills(&self) -> bool {
+        true
     }
 
     fn yield_to_other_instance(&self) {

@@ -97,7 +97,7 @@ fn a_template_gets_only_what_the_agent_allows() {
         ),
         (container(json!({ "ports": [{ "hostPort": 80 }] })), "kubernetes.privileged"),
         (json!({ "hostNetwork": true }), "kubernetes.privileged"),
-        (json!({ "laterField": 1 }), "kubernetes.privileged"),
+        (json!({ "nodeSelektor": 1 }), "check its spelling"),
         (json!({ "serviceAccount": "admin" }), "kubernetes.service_accounts"),
         (json!({ "initContainers": [{ "image": "other:1" }] }), "execution.container_images"),
         (volume(json!({ "hostPath": { "path": "/srv/../etc" } })), "execution.container_mounts"),
@@ -114,6 +114,28 @@ fn a_template_gets_only_what_the_agent_allows() {
     }
     let action = ContainerAction { junit: Some("*.xml".into()), ..Default::default() };
     assert!(build(action, &json!({})).is_err_and(|error| error.contains("`junit`")));
+}
+
+#[test]
+fn a_deleted_pod_succeeds_only_if_it_is_known_to_have_exited_before() {
+    for (finished_at, is_success) in [("2027-01-01T00:00:00Z", true), ("2027-01-01T00:00:31Z", false)] {
+        let metadata = json!({ "name": "p", "deletionTimestamp": "2027-01-01T00:01:00Z", "deletionGracePeriodSeconds": 30 });
+        let pod = |phase: &str, state: Value| json!({ "metadata": metadata, "status": { "phase": phase, "containerStatuses": [{ "name": "job", "state": state }] } });
+        for has_seen_it_run in [false, true] {
+            let mut status = Status::default();
+            if has_seen_it_run {
+                status.take_pod(&pod("Running", json!({ "running": {} })), "job");
+            }
+            status.take_pod(
+                &pod("Succeeded", json!({ "terminated": { "exitCode": 0, "finishedAt": finished_at } })),
+                "job",
+            );
+            assert_eq!(status.verdict().map(|it| matches!(it, Verdict::Exited(_))), Some(is_success));
+        }
+    }
+    let mut status = Status::default();
+    status.take_job(&json!({ "status": { "conditions": [{ "type": "Complete", "status": "True" }] } }));
+    assert!(matches!(status.verdict_without_pod(), Some(Verdict::Disrupted(_))));
 }
 
 #[test]

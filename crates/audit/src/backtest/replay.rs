@@ -265,10 +265,12 @@ impl<'a> Replay<'a> {
             }
             // The proposal may need a setting before the history has created it.
             (Subject::Calendar(name), _) if exists => {
-                return Ok(drop(self.cluster.submit(Request::DeleteCalendar { name })));
+                let _ = self.cluster.submit(Request::DeleteCalendar { name });
+                return Ok(());
             }
             (Subject::Limit(gate), _) if exists => {
-                return Ok(drop(self.cluster.submit(Request::DeleteGate { gate })));
+                let _ = self.cluster.submit(Request::DeleteGate { gate });
+                return Ok(());
             }
             _ => return Ok(()),
         };

@@ -180,6 +180,12 @@ const ACTION_OPTIONS: &[Field] = &[
     field("action.entrypoint", Lines, "Entry point", "One argument per line").of("container"),
     field("action.mounts", Yaml, "Mounts", "`- {source: /a, target: /b, read_only: true}`").of("container"),
     field("action.pull", Choice("missing always never"), "Pull policy", "").of("container"),
+    field("action.kubernetes.namespace", Text, "Kubernetes namespace", "Default: the agent's first")
+        .of("container"),
+    field("action.kubernetes.resources", Yaml, "Kubernetes resources", "`requests: {cpu: 500m}`")
+        .of("container"),
+    field("action.kubernetes.template", Yaml, "Pod template", "`spec: {nodeSelector: {pool: batch}}`")
+        .of("container"),
     field("action.kill_grace", Text, "Time to clean up", "Between SIGTERM and SIGKILL, such as `1m`")
         .of(PROGRAMS),
     field("action.limits.cpu_time", Text, "CPU time limit", "Such as `10m`").of(PROGRAMS),

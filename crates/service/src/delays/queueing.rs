@@ -138,7 +138,7 @@ impl Tracer<'_> {
             if record.header.at >= to || self.events_left == 0 {
                 return Ok(ControlFlow::Break(()));
             }
-            notes.extend(note.line.admits(row.task, rules, parameters).then(|| (record.header.at, *note)));
+            notes.extend(note.line.admits(row.task, rules, parameters).then_some((record.header.at, *note)));
             Ok(ControlFlow::Continue(()))
         })?;
         // A line that has noted nothing during the wait may have stopped waiting before it.

@@ -1,4 +1,4 @@
-"""Tasks, timers, workers and an API client for the Escapement scheduler. The manual is docs/sdk-python.md."""
+"""Tasks, timers, workers and an API client for the Escapement scheduler. The manual is docs/guides/sdk-python.md."""
 
 from . import models
 from ._app import App

@@ -96,7 +96,8 @@ CompletionWithFiles = TypedDict("CompletionWithFiles", {"artifact": NotRequired[
     "junit": NotRequired[list[str] | None]})
 ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[str]], "command": NotRequired[list[str]],
     "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
-    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
+    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
+    "kubernetes": NotRequired["KubernetesJob | None"], "limits": NotRequired["Limits"],
     "mounts": NotRequired["list[ContainerMount]"], "pull": NotRequired["ImagePull"], "type": Literal['container']})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
@@ -190,6 +191,8 @@ IntervalTrigger = TypedDict("IntervalTrigger", {"anchor": NotRequired[str | None
 JoinToken = TypedDict("JoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
     "uses": int})
 JoinedAgent = TypedDict("JoinedAgent", {"name": str, "tenant": str})
+KubernetesJob = TypedDict("KubernetesJob", {"namespace": NotRequired[str | None], "resources": NotRequired[Any],
+    "template": NotRequired[Any]})
 LastExecution = TypedDict("LastExecution", {"finished_at": str, "id": str, "scheduled_at": str, "status": "Status"})
 LeaseExtension = TypedDict("LeaseExtension", {"cancel": bool, "lease_ms": int, "lease_until": str})
 LeaseRequest = TypedDict("LeaseRequest", {"lease": NotRequired[str | None], "max": NotRequired[int | None],

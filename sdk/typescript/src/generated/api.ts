@@ -4342,6 +4342,7 @@ export interface components {
             junit?: string | null;
             /** @description The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation. */
             kill_grace?: string | null;
+            kubernetes?: components["schemas"]["KubernetesJob"] | null;
             /** @description Its resource limits. */
             limits?: components["schemas"]["Limits"];
             /** @description Paths of the host that it sees, at most 64, each with `source`, `target` and optionally `read_only`. */
@@ -5383,6 +5384,15 @@ export interface components {
          * @enum {string}
          */
         Kind: "test_execution" | "maintenance" | "report" | "alert" | "generic";
+        /** @description How an agent with a `[kubernetes]` section runs a container as a Job. */
+        KubernetesJob: {
+            /** @description The Job's namespace. Default: the agent's first. */
+            namespace?: string | null;
+            /** @description The `requests` and `limits` of the container, as in Kubernetes. */
+            resources?: unknown;
+            /** @description A Pod template, with `metadata` and `spec`. The action fills in its first container. */
+            template?: unknown;
+        };
         /** @description The execution of a task that ended last. */
         LastExecution: {
             /** @description The end time. */
