@@ -41,7 +41,7 @@ const CRONTAB_EXAMPLES: &str = "Examples:
 Jobs behave as under cron: they run in the home directory, may overlap, and missed occurrences are not caught up. The time zone is this machine's unless the file or --timezone sets one. Tasks with a user need `process_users` in the configuration.";
 
 const JOB_NOTE: &str = "note: the agent must allow the Pods' namespaces, images, service accounts and Secrets. To switch without a gap or a double run:
-  1. kubectl patch cronjob NAME -p '{\"spec\": {\"suspend\": true}}', and wait until its Jobs have ended
+  1. kubectl -n NAMESPACE patch cronjob NAME -p '{\"spec\": {\"suspend\": true}}', and wait until its Jobs have ended
   2. apply the tasks
   3. escapement task backfill TASK --from FROM --to TO, if an occurrence lies between them. FROM is a second after the CronJob's
      status.lastScheduleTime, and TO the task's created_at";
@@ -205,9 +205,13 @@ impl ImportCommand {
         source.check_options(zone, prefix, self.host(), self.offline())?;
         let mut conversion = self.convert(zone)?;
         conversion.add_prefix(prefix);
+        let is_for_agent = matches!(self, Self::Crontab { host: Some(_), .. });
+        if is_for_agent {
+            conversion.avoid_shells();
+        }
         for task in &mut conversion.tasks {
             source.add_labels(&mut task.definition);
-            bind_to(self.host(), matches!(self, Self::Crontab { .. }), &mut task.definition);
+            bind_to(self.host(), is_for_agent, &mut task.definition);
         }
         conversion.remove_invalid(system::now());
         if let Some(span) = self.offline() {
@@ -230,6 +234,12 @@ impl ImportCommand {
         source.report_notes(&mut conversion)?;
         if conversion.tasks.is_empty() {
             return Err(Failure::stopped(format!("there is no job to import in {}", source.name())));
+        }
+        if is_for_agent {
+            note(&visible(&format!(
+                "note: the agent needs process_allow = {}",
+                json!(conversion.programs())
+            )));
         }
         if !source.apply {
             let users = Vec::from_iter(conversion.users()).join(", ");

@@ -15,8 +15,8 @@ use serde_json::json;
 
 use super::crontab_environment::{Comment, Environment, Job, add_jobs};
 use super::crontab_syntax::{
-    BLANKS, DecodedLine, Line, decode_lines, field_unknown_to_cron, has_user_fields, is_time_field,
-    limit_steps, split_input, split_schedule, split_words, suspected_user,
+    BLANKS, DecodedLine, Line, UserFields, decode_lines, field_unknown_to_cron, is_time_field, limit_steps,
+    split_input, split_schedule, split_words, suspected_user, user_fields,
 };
 use super::{Conversion, Imported, Location, put};
 
@@ -47,12 +47,19 @@ pub(super) struct Table<'a> {
     pub(super) source: &'a str,
     pub(super) zone: &'a str,
     pub(super) lines: Vec<DecodedLine>,
+    /// Whether its path ends like that of `/etc/crontab`.
+    pub(super) has_system_name: bool,
 }
 
 /// Parses a crontab.
 #[must_use]
 pub fn crontab(text: &str, options: &Crontab<'_>) -> Imported {
-    let table = Table { source: options.source, zone: options.zone, lines: decode_lines(text.as_bytes()) };
+    let table = Table {
+        source: options.source,
+        zone: options.zone,
+        lines: decode_lines(text.as_bytes()),
+        has_system_name: false,
+    };
     let mut conversion = Conversion::default();
     let jobs = read_crontab(&table, options.is_of_system.then_some(true), &mut conversion);
     add_jobs(jobs, &mut conversion);
@@ -72,8 +79,13 @@ pub(super) fn read_crontab(
     has_users: Option<bool>,
     conversion: &mut Conversion,
 ) -> Vec<Job> {
-    let is_system = has_users.unwrap_or_else(|| has_user_fields(&table.lines));
-    if is_system && has_users.is_none() {
+    let detected = has_users.is_none().then(|| user_fields(&table.lines, table.has_system_name));
+    let is_system = has_users.unwrap_or(detected != Some(UserFields::No));
+    if detected == Some(UserFields::Probably) {
+        let text = "read as a system crontab, because of its header or its path; if the word after each schedule is a user, add \
+                    --system, and if it is a program, --no-system";
+        conversion.not_converted(&Location::file(table.source), text);
+    } else if is_system && has_users.is_none() && !table.has_system_name {
         let text = "read as a system crontab: each line names a user before its command";
         conversion.advise(&Location::file(table.source), text);
     }

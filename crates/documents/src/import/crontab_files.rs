@@ -136,7 +136,7 @@ impl<'a> CronImport<'a> {
         }
         let format = if owner.is_some() {
             Some(CronFormat::User)
-        } else if is_drop_in || whole.ends_with("etc/crontab") {
+        } else if is_drop_in || whole == Path::new("/etc/crontab") {
             Some(CronFormat::System)
         } else {
             (name == "anacrontab").then_some(CronFormat::Anacron)
@@ -153,7 +153,8 @@ impl<'a> CronImport<'a> {
     }
 
     fn read_table(&mut self, source: &str, bytes: &[u8], by_path: Option<CronFormat>) -> Vec<Job> {
-        let table = Table { source, zone: self.zone, lines: decode_lines(bytes) };
+        let has_system_name = absolute(Path::new(source)).ends_with("etc/crontab");
+        let table = Table { source, zone: self.zone, lines: decode_lines(bytes), has_system_name };
         if table.lines.iter().any(|line| line.text.contains('\0')) {
             self.conversion.not_converted(&Location::file(source), "not imported: this is not a text file");
             return Vec::new();

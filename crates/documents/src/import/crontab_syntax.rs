@@ -11,6 +11,11 @@ const SHELL_WORDS: [&str; 21] = [
     ".", "[", "[[", "{", "case", "cd", "command", "eval", "exec", "export", "for", "if", "set", "source",
     "test", "time", "type", "ulimit", "umask", "until", "while",
 ];
+/// Words that often start a command, and are rarely a subcommand, as `sync` is in `rclone sync`.
+const COMMAND_STARTS: [&str; 18] = [
+    ".", "[", "bash", "cd", "command", "curl", "find", "flock", "if", "ionice", "nice", "perl", "php",
+    "python", "python3", "ruby", "sh", "wget",
+];
 /// Directories searched for programs that a crontab names without a path.
 const PROGRAMS: [&str; 6] = ["/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -166,27 +171,46 @@ pub(super) fn suspected_user(entry: &str) -> Option<String> {
     let is_command = next.starts_with(['/', '(', '$', '~'])
         || next.starts_with("./")
         || next.contains('=')
-        || is_program(next);
+        || COMMAND_STARTS.contains(&next)
+        || next == "test" && command.contains(" -");
     // `backup` and `mail` are users as well as programs, but no program takes a shell's `if` or `[`.
     let is_shell_syntax = matches!(next, "[" | "if" | "cd") && !SHELL_WORDS.contains(&word.as_str());
     (USERS.contains(&word.as_str()) || is_shell_syntax || is_command && !is_program(&word)).then_some(word)
 }
 
-/// Whether every entry has a user field. At least one entry must be unambiguous.
-pub(super) fn has_user_fields(lines: &[DecodedLine]) -> bool {
+/// How sure it is that the entries of a crontab have a user field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UserFields {
+    No,
+    /// Only its header or its path says so, and both get copied.
+    Probably,
+    /// An entry has a well-known user.
+    Yes,
+}
+
+/// `has_system_name` says that the file is named like `/etc/crontab`.
+pub(super) fn user_fields(lines: &[DecodedLine], has_system_name: bool) -> UserFields {
     let mut has_legend = false;
     let mut users = Vec::new();
     for line in lines {
         match Line::parse(&line.text) {
             Line::Comment(comment) => has_legend |= legend(comment) == Some(true),
-            Line::Entry(entry) if split_schedule(entry).is_some() => {
-                let Some((user, _)) = possible_user(entry) else { return false };
-                users.push(user);
-            }
+            Line::Entry(entry) if split_schedule(entry).is_some() => match possible_user(entry) {
+                Some((user, _)) => users.push(user),
+                None if has_system_name => {}
+                None => return UserFields::No,
+            },
             _ => {}
         }
     }
-    users.iter().any(|user| USERS.contains(&user.as_str()) || has_legend && !is_program(user))
+    if users.iter().any(|user| USERS.contains(&user.as_str())) {
+        return UserFields::Yes;
+    }
+    if users.iter().any(|user| has_system_name || has_legend && !is_program(user)) {
+        UserFields::Probably
+    } else {
+        UserFields::No
+    }
 }
 
 /// Splits a command from its standard input at the first unescaped `%`.

@@ -140,6 +140,34 @@ fn a_probable_user_name_gets_a_warning_and_a_program_does_not() {
 }
 
 #[test]
+fn a_header_or_a_path_alone_does_not_prove_that_there_are_users() {
+    let header = "# *  *  *  *  * user-name command to be executed\n";
+    let is_ambiguous = |found: Conversion| {
+        found.notes.iter().any(|it| it.kind == NoteKind::NotConverted && it.text.contains("--no-system"))
+    };
+    assert!(is_ambiguous(read(format!("{header}30 1 * * * pearctl snapshot /srv/data\n"), None)));
+    assert!(!is_ambiguous(read(format!("{header}30 1 * * * root pearctl\n"), None)));
+    assert!(!is_ambiguous(read("30 1 * * * pearctl sync remote: /srv/data\n", None)));
+    let root = tempfile::tempdir().unwrap();
+    write(root.path(), "app/etc/crontab", "*/5 * * * * nice /srv/app/refresh\n", 0o644);
+    assert!(is_ambiguous(read_paths(root.path(), &["app/etc/crontab"])));
+}
+
+#[test]
+fn only_a_line_without_shell_syntax_becomes_a_program() {
+    let mut found = read(
+        "@daily /bin/a -x b=c\n@daily a\n@daily /bin/a >log\n@daily /bin/a  $HOME\n@daily /bin/a *\n",
+        None,
+    );
+    let before = Vec::from_iter(found.tasks.iter().map(|task| task.definition.clone()));
+    found.avoid_shells();
+    assert_eq!(column(&found, "/action/args"), json!([["-x", "b=c"], null, null, null, null]));
+    assert_eq!(Vec::from_iter(found.programs()), ["/bin/a", "/bin/sh"]);
+    found.match_by_command(&before, &Default::default());
+    assert_eq!(found.tasks[0].definition["name"], before[0]["name"]);
+}
+
+#[test]
 fn an_anacrontab_gets_fixed_times_and_catches_up() {
     let text = "A=\"b\"\n1 5 rotate date +%F \\\n-u\n7\t40\tscrub\t/bin/b\n@monthly 0 bill /bin/c\n3 0 odd /bin/d\n\
                 0 0 never /bin/e\n";

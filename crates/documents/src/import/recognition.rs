@@ -26,7 +26,8 @@ const FORMER_LINE_START: &str = "cd; ";
 pub fn search_terms(tasks: &[Value]) -> BTreeSet<String> {
     let mut terms: BTreeSet<String> = tasks.iter().map(|task| stem(name(task)).to_owned()).collect();
     // Release 0.1.0 named a job after the first word of one of its commands, or else `job`.
-    for command in tasks.iter().filter_map(line).flat_map(|line| line.split(['&', ';', '|', '('])) {
+    let lines: Vec<String> = tasks.iter().filter_map(line).collect();
+    for command in lines.iter().flat_map(|line| line.split(['&', ';', '|', '('])) {
         let program = command.split_whitespace().find(|word| !word.contains('=')).map(base_name);
         let term = program
             .map(|word| word.replace(|char: char| !char.is_alphanumeric() && !"-_.".contains(char), ""));
@@ -58,6 +59,33 @@ impl Conversion {
                 *predecessor = json!(format!("{prefix}{}", predecessor.as_str().unwrap_or_default()));
             }
         }
+    }
+
+    /// Runs a cron job's program directly, if the shell would only split its line at single spaces. A host then need not allow a
+    /// shell.
+    pub fn avoid_shells(&mut self) {
+        let is_plain = |word: &&str| {
+            !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "_-./:=,+@%".contains(it))
+        };
+        for action in self.tasks.iter_mut().filter_map(|task| task.definition["action"].as_object_mut()) {
+            let line = action.get("shell").and_then(Value::as_str).unwrap_or_default().to_owned();
+            let words: Vec<&str> = line.split(' ').collect();
+            // A later import would take what follows `-c` for the line.
+            if line.starts_with('/') && words.iter().all(is_plain) && words.get(1) != Some(&"-c") {
+                action.remove("shell");
+                action.insert("program".into(), words[0].into());
+                action.extend((words.len() > 1).then(|| ("args".into(), words[1..].into())));
+            }
+        }
+    }
+
+    /// The programs that the tasks start.
+    #[must_use]
+    pub fn programs(&self) -> BTreeSet<&str> {
+        let actions = self.tasks.iter().map(|task| &task.definition["action"]);
+        actions
+            .filter_map(|it| it["program"].as_str().or(it["shell"].is_string().then_some("/bin/sh")))
+            .collect()
     }
 
     /// Adds the result of another input. Names that are taken get a number.
@@ -156,10 +184,10 @@ impl Conversion {
 
     /// Reports scripts that both a run-parts task and a task of their own would run.
     fn report_double_runs(&mut self, others: &[&Value]) {
-        let whole = |task: &Value| run_parts_directory(line(task)?);
+        let whole = |task: &Value| run_parts_directory(&line(task)?);
         let single = |task: &Value| {
             let script = line(task).filter(|line| line.starts_with('/') && !line.contains(' '))?;
-            Some(Path::new(script).parent()?.to_str()?.to_owned())
+            Some(Path::new(&script).parent()?.to_str()?.to_owned())
         };
         let index = |directory: &dyn Fn(&Value) -> Option<String>| -> BTreeMap<String, String> {
             others.iter().filter_map(|task| Some((directory(task)?, name(task).to_owned()))).collect_tree()
@@ -334,9 +362,15 @@ pub(super) fn name(task: &Value) -> &str {
 }
 
 /// The command line. The API returns `shell` as the shell's second argument.
-fn line(task: &Value) -> Option<&str> {
+/// The line of a cron job, also if it runs without a shell.
+fn line(task: &Value) -> Option<String> {
     let action = &task["action"];
-    action["shell"].as_str().or_else(|| action["args"][1].as_str().filter(|_| action["args"][0] == "-c"))
+    let of_shell =
+        action["shell"].as_str().or_else(|| action["args"][1].as_str().filter(|_| action["args"][0] == "-c"));
+    let arguments = action["args"].as_array().into_iter().flatten();
+    let words =
+        [&action["program"]].into_iter().chain(arguments).map(Value::as_str).collect::<Option<Vec<_>>>();
+    of_shell.map(str::to_owned).or_else(|| Some(words.filter(|_| action["directory"] == "~")?.join(" ")))
 }
 
 fn has_former_line(task: &Value) -> bool {
@@ -352,7 +386,7 @@ fn command(task: &Value) -> Option<Value> {
 /// That release may also have taken the user for a part of the command.
 fn loose_command(task: &Value) -> Option<String> {
     let line = line(task)?;
-    let line = line.strip_prefix(FORMER_LINE_START).unwrap_or(line);
+    let line = line.strip_prefix(FORMER_LINE_START).unwrap_or(&line);
     let line = line.strip_suffix(WAIT).unwrap_or(line).trim_end_matches('&');
     let field = |name: &str| task["action"][name].as_str().unwrap_or_default();
     let text = [field("user"), line, field("stdin")].concat();
