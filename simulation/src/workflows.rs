@@ -117,13 +117,18 @@ fn release() -> Definition {
     let steps = vec![
         step(0, work(100, 0), &[], When::Succeeded),
         Step { matrix, max_parallel: Some(2), ..step(1, work(150, 250), &[0], When::Succeeded) },
-        step(2, work(900, 0), &[0], When::Succeeded),
+        Step {
+            resources: [(LOCK_POOL.to_owned(), 1)].into(),
+            ..step(2, work(900, 0), &[0], When::Succeeded)
+        },
         step(3, StepWork::Approval(approval), &[1, 2], When::Succeeded),
         step(4, work(100, 100), &[3], When::Always),
         step(5, work(100, 0), &[1, 2], When::Always),
     ];
     let action = Action::Workflow { steps, since: Since };
-    Definition { overlap: Overlap::Allow, ..Definition::new("release", Trigger::Manual, action) }
+    // The pipeline takes the two pools in the other order, so they can deadlock.
+    let resources = BTreeMap::from([(POOL.to_owned(), 1)]);
+    Definition { overlap: Overlap::Allow, resources, ..Definition::new("release", Trigger::Manual, action) }
 }
 
 /// Generates a workflow, which may run after some of `tasks` and call some of `callable`.
