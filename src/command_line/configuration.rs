@@ -33,7 +33,7 @@ and lists the changed keys that need a restart. A file with errors changes nothi
 /// Commands on configurations.
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Check a configuration file and print every error
+    /// Check the configuration file of a cluster or an agent
     #[command(after_long_help = CHECK_EXAMPLES)]
     Check {
         /// The configuration file
@@ -66,7 +66,11 @@ impl ConfigCommand {
 }
 
 fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    match (config::check(file), screen.output) {
+    let checked = match escapement_agent::check_file(file) {
+        Some(of_agent) => Ok(of_agent?),
+        None => config::check(file),
+    };
+    match (checked, screen.output) {
         (Ok(summary), Output::Table) => screen.line(&summary),
         (Ok(_), Output::Json) => screen.line(&json!({ "faults": [] }).to_string()),
         (Err(ConfigError::Faulty(errors)), Output::Json) => {

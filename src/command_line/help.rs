@@ -71,6 +71,33 @@ escapement import systemd /etc/systemd/system > tasks.yaml
 escapement import kubernetes cronjobs.yaml > tasks.yaml
 escapement import dkron jobs.json --apply";
 
+/// The top-level commands by purpose, everyday ones first.
+const GROUPS: [(&str, &str); 7] = [
+    ("Everyday", "dev status task apply logs why run execution approve reject exec"),
+    ("Definitions", "import export changes undo schedule calendar secret pool limit"),
+    ("Starting work", "timer event hook agent queue"),
+    ("Results", "tests artifact approval statistics report notification alert monitor breaker"),
+    ("Access and audit", "token access user tenant quota audit legal-hold"),
+    ("Cluster", "server config cluster backup recover storage bench"),
+    ("Tools", "schema completion"),
+];
+
+/// Lists the top-level commands under headings, which clap cannot do.
+fn grouped(command: Command) -> Command {
+    let mut template = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
+    for (heading, names) in GROUPS {
+        template += &format!("{heading}:\n");
+        for below in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
+            template += &format!("  {:<12}  {}\n", below.get_name(), below.get_about().unwrap_or_default());
+        }
+        template.push('\n');
+    }
+    let command = command
+        .help_template(template + "{all-args}{after-help}")
+        .override_usage("escapement [OPTIONS] [COMMAND]");
+    command.mut_subcommands(|below| below.hide(true))
+}
+
 /// Returns all commands with their examples.
 pub(super) fn command() -> Command {
     with_example(CommandLine::command(), "")
@@ -78,7 +105,9 @@ pub(super) fn command() -> Command {
 
 /// Prints the requested help or the usage error, and returns the exit status.
 pub(super) fn show(typed: &[OsString], error: clap::Error) -> ExitCode {
-    let error = unbreakable(command()).try_get_matches_from(typed).err().unwrap_or(error);
+    // A hidden command would not be suggested after a typing error.
+    let command = if error.kind() == ErrorKind::DisplayHelp { grouped(command()) } else { command() };
+    let error = unbreakable(command).try_get_matches_from(typed).err().unwrap_or(error);
     let rendered = error.render();
     let plain = rendered.to_string();
     // A closed pipe while printing help is not a failure.
@@ -135,5 +164,21 @@ fn with_example(command: Command, parents: &str) -> Command {
     match own.or(of_first) {
         Some(example) => command.after_help(example),
         None => command,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_in_one_group() {
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let command = command();
+        let mut visible: Vec<&str> =
+            command.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
+        grouped.sort_unstable();
+        visible.sort_unstable();
+        assert_eq!(grouped, visible);
     }
 }

@@ -191,10 +191,14 @@ impl Document {
         let (table, errors) = DeTable::parse_recoverable(text);
         for error in &errors {
             let place = error.span().map_or(Place::File, |span| Place::Line(lines.at(span.start)));
+            let odd = escapement_formats::text::odd_character_note(
+                text,
+                error.span().map(|span| lines.at(span.start)),
+            );
             field_errors.add(
                 &place,
                 "",
-                format!("this is not TOML: {}", error.message().replace('\n', ", ")),
+                format!("this is not TOML: {}{odd}", error.message().replace('\n', ", ")),
             );
         }
         if !errors.is_empty() {

@@ -190,9 +190,7 @@ fn a_backfill_runs_each_past_occurrence_once_within_its_concurrency() {
     let output = run_cli(&api, &arguments, None).expect(0);
     let started = output.json();
     assert_eq!((&started["total"], &started["concurrency"]), (&json!(5), &json!(2)), "{started}");
-    for expected in ["100 % 5/5", "the backfill has ended: 5 succeeded"] {
-        assert!(output.err.contains(expected), "{expected} in {}", output.err);
-    }
+    assert!(output.err.contains("the backfill has ended: 5 succeeded"), "{}", output.err);
     let ended = await_count(&api, &task, "succeeded", 5);
     assert!(ended.iter().all(|one| one["trigger"] == "backfill"), "{ended:?}");
     let mut instants: Vec<String> =

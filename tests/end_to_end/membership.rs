@@ -70,9 +70,8 @@ fn a_fourth_node_joins_and_the_first_leaves_while_tasks_fire() {
     await_count(&api, &tasks[0], "succeeded", 1);
     let (address, peer) = cluster.join(4);
     let added = cluster_command(&cluster, &["add-node", "4", "--api", &address, "--peer", &peer]).expect(0);
-    for expected in ["node 4 catching up [", "] 100 % ", "escapement cluster promote 4"] {
-        assert!(added.err.contains(expected), "{expected}: {}", added.err);
-    }
+    assert!(added.err.contains("escapement cluster promote 4"), "{}", added.err);
+    assert!(!added.err.contains('%'), "a progress bar is only for terminals: {}", added.err);
     let role = |cluster: &Cluster, id: u64| {
         let status = cluster.status(2);
         let nodes = status["nodes"].as_array().cloned().unwrap_or_default();

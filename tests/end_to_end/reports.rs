@@ -61,3 +61,17 @@ fn a_task_mails_a_report_and_keeps_it_as_output() {
             .contains("ill: 1 execution, 1 failed")
     );
 }
+
+#[test]
+fn a_report_names_a_deleted_task_and_its_end_can_be_proved() {
+    let development = Development::start();
+    let api = development.api();
+    let execution = run(&api, &api.create_id(&noop("gone", &manual())));
+    await_status(&api, &execution, "succeeded");
+    run_cli(&api, &["task", "delete", "gone"], None).expect(0);
+    let report = run_cli(&api, &["report"], None).expect(0).out;
+    assert!(report.contains("gone (deleted): 1 execution, 0 failed"), "{report}");
+    let proof = run_cli(&api, &["audit", "prove", &execution], None).expect(0).out;
+    let proven = run_cli(&api, &["audit", "verify", "--proof", "-"], Some(&proof)).expect(0).out;
+    assert!(proven.contains("TaskCompleted") && proven.contains(&execution), "{proven}");
+}

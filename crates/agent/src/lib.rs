@@ -32,7 +32,7 @@ pub use journal::{TRAVERSABLE, create_directory};
 #[doc(hidden)]
 pub use ledger::DiskLedger;
 #[doc(hidden)]
-pub use options::RunOptions;
+pub use options::{RunOptions, check_file};
 #[doc(hidden)]
 pub use run::run;
 #[doc(hidden)]

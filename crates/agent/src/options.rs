@@ -13,6 +13,7 @@ use escapement_domain::limits::SLOTS_MAX;
 use escapement_executor::{
     Cidr, ContainerRules, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProgramUser, Route, Sandbox,
 };
+use escapement_formats::text;
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -135,9 +136,12 @@ pub(crate) struct AgentConfig {
 
 impl File {
     fn read(path: &Path) -> Result<Self, Failure> {
-        let text = std::fs::read_to_string(path).map_err(|error| Failure::file("read", path, &error))?;
-        let mut file: Self = toml::from_str(&text)
-            .map_err(|error| Failure::stopped(format!("{}: {error}", path.display())))?;
+        let text = std::fs::File::open(path)
+            .and_then(text::read)
+            .map_err(|error| Failure::file("read", path, &error))?;
+        let mut file: Self = toml::from_str(&text).map_err(|error| {
+            Failure::stopped(format!("{}: {error}{}", path.display(), text::odd_character_note(&text, None)))
+        })?;
         let directory = path.parent().unwrap_or(Path::new("."));
         let paths = [&mut file.ca_file, &mut file.data, &mut file.join_file, &mut file.execution.ca_file];
         for path in paths.into_iter().chain(file.kubernetes.as_mut().map(|it| &mut it.kubeconfig)).flatten() {
@@ -145,6 +149,23 @@ impl File {
         }
         Ok(file)
     }
+}
+
+/// Checks an agent's file, and describes it. Returns `None` for a file that has none of an agent's own keys.
+#[must_use]
+pub fn check_file(path: &Path) -> Option<Result<String, Failure>> {
+    let table: toml::Table = std::fs::File::open(path).and_then(text::read).ok()?.parse().ok()?;
+    ["addresses", "data", "join_file", "kubernetes"]
+        .iter()
+        .find(|key| table.contains_key(**key) && !table.contains_key("node"))?;
+    // Options can give these two.
+    let options = RunOptions { config: Some(path.into()), data: Some(".".into()), ..RunOptions::default() };
+    let resolved =
+        options.resolve(&ConnectionOptions::default(), &[("ESCAPEMENT_ADDRESS".into(), "localhost".into())]);
+    let resolved = resolved.map_err(|failure| Failure::stopped(failure.to_string()));
+    Some(resolved.map(|config| {
+        format!("{} is a valid file for an agent with {} slots", path.display(), config.settings.slots)
+    }))
 }
 
 impl RunOptions {
@@ -395,6 +416,8 @@ mod tests {
 
     #[test]
     fn the_packaged_file_is_valid() {
-        resolve(include_str!("../../../packaging/debian/agent.toml"), RunOptions::default()).unwrap();
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        check_file(&root.join("packaging/debian/agent.toml")).unwrap().unwrap();
+        assert!(check_file(&root.join("cluster.toml")).is_none());
     }
 }

@@ -88,7 +88,7 @@ pub enum NodeCommand {
     /// Inspect, cancel, retry and reprioritize executions
     #[command(subcommand)]
     Execution(execution::ExecutionCommand),
-    /// Inspect, cancel and retry runs of task chains
+    /// Inspect, cancel and retry runs of workflows and chains
     #[command(subcommand)]
     Run(run::RunCommand),
     /// Inspect the steps of workflows that wait for a person

@@ -73,6 +73,12 @@ impl Problem {
                  and `escapement token mint` makes one with the cluster's key"
             }
             403 if self.detail.contains("(not_requester)") => "ask another person to approve it",
+            403 if self.detail.contains("(tasks.read)") => {
+                "use a token with that role (`escapement token mint --role …`); a grant (`escapement access grant`) allows only requests about its own tasks"
+            }
+            403 if self.detail.starts_with("this requires the role") && !self.detail.contains("(tasks.") => {
+                "use a token with that role (`escapement token mint --role …`); no grant gives this permission"
+            }
             403 if self.detail.contains("role") => {
                 "use a token with that role (`escapement token mint --role …`), or ask for it on some tasks (`escapement access grant`)"
             }

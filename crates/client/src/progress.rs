@@ -1,42 +1,36 @@
-//! A progress bar on standard error: redrawn in place on a terminal, otherwise one line per 10 %.
+//! A progress bar on standard error, if that is a terminal.
 
 use std::io::{IsTerminal as _, Write as _, stderr};
 
 /// Width of the bar, in characters.
 const WIDTH: u64 = 30;
-/// Without a terminal, a line is written after each step of this many percent.
-const STEP_PERCENT: u64 = 10;
 
 /// A progress bar.
 #[derive(Debug)]
 pub struct Progress {
     label: String,
     is_terminal: bool,
-    shown: Option<u64>,
+    is_shown: bool,
 }
 
 impl Progress {
     /// Creates a bar. Nothing is shown yet.
     pub fn new(label: impl Into<String>) -> Self {
-        Self { label: label.into(), is_terminal: stderr().is_terminal(), shown: None }
+        Self { label: label.into(), is_terminal: stderr().is_terminal(), is_shown: false }
     }
 
     /// Shows that `done` of `total` are done.
     pub fn show(&mut self, done: u64, total: u64) {
-        let line = format!("{} {}", self.label, bar(done, total));
-        let step = percent(done, total) / STEP_PERCENT;
-        // Progress is best effort, so write errors are ignored.
         if self.is_terminal {
-            let _ = write!(stderr(), "\r{line}\u{1b}[K");
-        } else if self.shown != Some(step) {
-            let _ = writeln!(stderr(), "{line}");
+            // Progress is best effort, so write errors are ignored.
+            let _ = write!(stderr(), "\r{} {}\u{1b}[K", self.label, bar(done, total));
+            self.is_shown = true;
         }
-        self.shown = Some(step);
     }
 
     /// Ends the line, so that later output starts on a new one.
     pub fn finish(&mut self) {
-        if self.is_terminal && self.shown.take().is_some() {
+        if std::mem::take(&mut self.is_shown) {
             let _ = writeln!(stderr());
         }
     }

@@ -39,6 +39,46 @@ pub fn read(mut from: impl Read) -> Result<String> {
     decode(&bytes)
 }
 
+fn odd_name(character: char) -> Option<&'static str> {
+    Some(match character {
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
+        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' | '\u{ad}' => "an invisible character",
+        '\u{2018}' | '\u{2019}' | '\u{201c}' | '\u{201d}' => "a typographic quote",
+        '\u{2013}' | '\u{2014}' | '\u{2212}' => "a typographic dash",
+        _ if character.is_whitespace() && !character.is_ascii() => "an unusual space",
+        _ if character.is_control() && !character.is_whitespace() => "a control character",
+        _ => return None,
+    })
+}
+
+/// Names the first character that looks like syntax but is not, with its position. Within a word or a sentence, such a
+/// character is text. `line` restricts the search, and counts from 1.
+#[must_use]
+pub fn odd_character(text: &str, line: Option<usize>) -> Option<String> {
+    let lines = (1..).zip(text.lines()).filter(|(number, _)| line.is_none_or(|line| line == *number));
+    lines.into_iter().find_map(|(number, content)| {
+        let mut characters =
+            (1..).zip(content.char_indices()).take_while(|(_, (_, character))| *character != '#');
+        characters.find_map(|(column, (at, character))| {
+            let (name, before) = (odd_name(character)?, content[..at].trim_end_matches(' '));
+            let is_quoted = before.matches('"').count() % 2 == 1 || before.matches('\'').count() % 2 == 1;
+            let is_at_syntax = before.is_empty()
+                || before.ends_with([':', ',', '=', '{', '['])
+                || before.trim_start() == "-";
+            let is_before_syntax = content[at + character.len_utf8()..].starts_with([':', '=']);
+            (!is_quoted && (is_at_syntax || is_before_syntax || line.is_some())).then(|| {
+                format!("line {number}, column {column} has {name} (U+{:04X})", u32::from(character))
+            })
+        })
+    })
+}
+
+/// [`odd_character`] as the end of a message; empty if there is none.
+#[must_use]
+pub fn odd_character_note(text: &str, line: Option<usize>) -> String {
+    odd_character(text, line).map(|found| format!("; {found}")).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -51,6 +91,16 @@ mod tests {
             assert_eq!(decode(&saved).expect("text"), "grüße");
         }
         assert_eq!(decode(b"").expect("text"), "");
+    }
+
+    #[test]
+    fn a_character_that_looks_like_syntax_is_named_with_its_position() {
+        assert_eq!(
+            odd_character("a: 1\nb:\u{a0}2", None).unwrap(),
+            "line 2, column 3 has a no-break space (U+00A0)"
+        );
+        assert!(odd_character("a = \u{201c}b\u{201d}", None).unwrap().contains("quote"));
+        assert_eq!(odd_character("a: 10\u{a0}km\nb: ':\u{a0}'\n# c:\u{a0}", None), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use escapement_formats::text;
 use futures::future::BoxFuture;
 use hkdf::Hkdf;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm};
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
@@ -322,39 +322,25 @@ impl Keys {
     /// # Errors
     /// [`InvalidKey`], which says what is wrong.
     pub fn from_key_set(json: &[u8]) -> Result<Self, InvalidKey> {
-        let set: JwkSet = serde_json::from_slice(text::strip_bom(json))
+        let set: serde_json::Value = serde_json::from_slice(text::strip_bom(json))
             .map_err(|error| InvalidKey::KeySet(error.to_string()))?;
-        let mut verifying = Vec::new();
-        for jwk in &set.keys {
-            if jwk.common.public_key_use.as_ref().is_some_and(|purpose| *purpose != PublicKeyUse::Signature) {
-                continue;
-            }
-            check_strength(jwk)?;
-            let mut algorithms = match &jwk.algorithm {
-                AlgorithmParameters::RSA(_) => RSA_ALGORITHMS.to_vec(),
-                AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-                    vec![Algorithm::ES256]
-                }
-                AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
-                    vec![Algorithm::ES384]
-                }
-                AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-                    vec![Algorithm::EdDSA]
-                }
-                AlgorithmParameters::OctetKey(_) => vec![Algorithm::HS256],
-                _ => continue,
-            };
-            if let Some(only) = jwk.common.key_algorithm {
-                algorithms.retain(|algorithm| KeyAlgorithm::from(*algorithm) == only);
-            }
-            let key = DecodingKey::from_jwk(jwk).map_err(|error| InvalidKey::KeySet(error.to_string()))?;
-            if !algorithms.is_empty() {
-                let id = jwk.common.key_id.clone();
-                verifying.push(VerifyingKey { id, ..VerifyingKey::new(key, algorithms) });
+        let keys =
+            set["keys"].as_array().ok_or_else(|| InvalidKey::KeySet("it has no list `keys`".into()))?;
+        let (mut verifying, mut ignored) = (Vec::new(), Vec::new());
+        for key in keys.iter().filter(|key| key["use"].is_null() || key["use"] == "sig") {
+            match key_of_set(key) {
+                Ok(usable) => verifying.push(usable),
+                Err(error) => ignored.push((&key["kid"], error)),
             }
         }
         if verifying.is_empty() {
-            return Err(InvalidKey::KeySet("no such key was found".into()));
+            return Err(ignored
+                .pop()
+                .map_or_else(|| InvalidKey::KeySet("no such key was found".into()), |(_, error)| error));
+        }
+        // RFC 7517, section 5: a key that is not understood does not invalidate the others.
+        for (id, error) in ignored {
+            tracing::warn!(%id, %error, "ignoring a key of a key set; tokens that it has signed are refused");
         }
         Ok(Self::verifying_only(verifying))
     }
@@ -462,6 +448,30 @@ fn check_strength(jwk: &Jwk) -> Result<(), InvalidKey> {
         }
         _ => Ok(()),
     }
+}
+
+fn key_of_set(key: &serde_json::Value) -> Result<VerifyingKey, InvalidKey> {
+    let jwk: Jwk = serde_json::from_slice(key.to_string().as_bytes())
+        .map_err(|error| InvalidKey::KeySet(error.to_string()))?;
+    check_strength(&jwk)?;
+    let mut algorithms = match &jwk.algorithm {
+        AlgorithmParameters::RSA(_) => RSA_ALGORITHMS.to_vec(),
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => vec![Algorithm::ES256],
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => vec![Algorithm::ES384],
+        AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
+            vec![Algorithm::EdDSA]
+        }
+        AlgorithmParameters::OctetKey(_) => vec![Algorithm::HS256],
+        _ => Vec::new(),
+    };
+    algorithms.retain(|algorithm| {
+        jwk.common.key_algorithm.is_none_or(|only| KeyAlgorithm::from(*algorithm) == only)
+    });
+    if algorithms.is_empty() {
+        return Err(InvalidKey::KeySet("a key has an algorithm or a curve that is not supported".into()));
+    }
+    let key = DecodingKey::from_jwk(&jwk).map_err(|error| InvalidKey::KeySet(error.to_string()))?;
+    Ok(VerifyingKey { id: jwk.common.key_id.clone(), ..VerifyingKey::new(key, algorithms) })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, KeyError> {

@@ -185,6 +185,9 @@ impl TokenCommand {
                     client.execute(&Request::post(["api", "api-keys"]).body(body)).await
                 })?;
                 note("this key is shown once: store it now");
+                if connection.quiet {
+                    return screen.line(&response.parse::<NewApiKey>()?.token);
+                }
                 screen.response(&response, |created: &NewApiKey, _| format!("{}\n", created.token))
             }
             Self::List(options) => {

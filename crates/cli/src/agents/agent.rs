@@ -105,7 +105,16 @@ impl ManageCommand {
                 }
                 let response =
                     client.execute(&Request::post(["api", "agent-tokens"]).body(body.to_string())).await?;
-                note("this token is shown once; pass it to `escapement agent run --join`");
+                let details = response.parse::<NewJoinToken>()?.details;
+                let users = if details.uses == 1 {
+                    "one agent".to_owned()
+                } else {
+                    format!("{} agents", details.uses)
+                };
+                note(&format!(
+                    "this token is shown once; {users} can join with it (--uses) until {}: pass it to `escapement agent run --join`",
+                    short_time(&details.expires_at, screen.zone)
+                ));
                 screen.response(&response, |created: &NewJoinToken, _| format!("{}\n", created.token))
             }
             Self::Tokens(options) => {

@@ -120,9 +120,9 @@ pub enum AuditCommand {
     /// Print a proof of one event that can be verified without the other events
     #[command(after_long_help = PROVE_EXAMPLES)]
     Prove {
-        /// The event's `seq`
-        #[arg(value_name = "SEQ", value_parser = clap::value_parser!(u64).range(1..))]
-        sequence: u64,
+        /// The event's `seq`; or an approval, for its decision; or an execution, for its end
+        #[arg(value_name = "SEQ|EXECUTION")]
+        event: String,
         /// The event's tenant; other tenants require the cluster-admin role
         #[arg(long)]
         tenant: Option<String>,
@@ -240,7 +240,17 @@ impl AuditCommand {
                     with_client(connection, async |client| sign(&client, tenant.as_deref()).await)?;
                 screen.line(checkpoint.get())
             }
-            Self::Prove { sequence, tenant, checkpoint, source } => {
+            Self::Prove { event, tenant, checkpoint, source } => {
+                let sequence = match event.parse::<u64>() {
+                    Ok(0) => return Err(Failure::Usage("the first event has the `seq` 1".into())),
+                    Ok(sequence) => sequence,
+                    Err(_) if source.data.is_some() || tenant.is_some() => {
+                        return Err(Failure::Usage("with --data or --tenant, give the event's `seq`".into()));
+                    }
+                    Err(_) => {
+                        with_client(connection, async |client| proof::last_event_of(&event, &client).await)?
+                    }
+                };
                 let tenant = tenant.as_deref();
                 let checkpoint = match (checkpoint, &source.data) {
                     (Some(file), _) => read_document(&file)?,

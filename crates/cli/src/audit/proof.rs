@@ -10,14 +10,19 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
+use escapement_domain::timestamp::{Span, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::arguments::document::read_json;
+use crate::executions::execution_ref::ExecutionRef;
 
 /// Signing reads every event, which can take long.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+const ENDS: [&str; 6] =
+    ["TaskCompleted", "TaskFailed", "TaskTimedOut", "TaskCancelled", "TaskLost", "TaskSkipped"];
 
 /// An event as `audit verify --proof` prints it.
 #[derive(Serialize)]
@@ -34,6 +39,31 @@ pub(crate) async fn sign(client: &Client, tenant: Option<&str>) -> Result<Box<Ra
     let request = Request::get(["api", "audit", "checkpoint"]).query("tenant", tenant);
     // The signature covers every field, so the checkpoint is passed on as it is.
     client.fetch(&request.timeout(SIGNING_TIMEOUT)).await
+}
+
+/// The `seq` of an approval's decision, or of the event that has ended an execution.
+pub(crate) async fn last_event_of(execution: &str, client: &Client) -> Result<u64, Failure> {
+    let id = execution
+        .parse::<ExecutionRef>()
+        .map_err(|error| Failure::Usage(error.to_string()))?
+        .find(client)
+        .await?
+        .to_string();
+    let row: Value = client.fetch(&Request::get(["api", "executions", &id])).await?;
+    if let Some(decision) = row["result"]["audit_seq"].as_u64().filter(|_| row["attempt"] == 0) {
+        return Ok(decision);
+    }
+    let end = row["finished_at"].as_str().and_then(|at| Timestamp::parse(at).ok());
+    let end = end.ok_or_else(|| Failure::stopped(format!("the execution {id} has not ended")))?;
+    let request = Request::get(["api", "audit", "events"]).query("task", row["task_id"].as_str());
+    let events: Vec<Value> =
+        client.fetch_all(&request.query("from", Some(end)).query("to", Some(end.plus(Span(1))))).await?;
+    let is_end =
+        |event: &&Value| event["data"]["execution_id"] == id && ENDS.iter().any(|end| event["type"] == *end);
+    let sequence = events.iter().rfind(is_end).and_then(|event| event["seq"].as_u64());
+    sequence.ok_or_else(|| {
+        Failure::stopped(format!("the end of {id} was not found in the log")).advise("give the event's `seq`")
+    })
 }
 
 /// Reads a file that holds one JSON object.

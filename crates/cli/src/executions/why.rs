@@ -10,7 +10,7 @@ use escapement_responses::delays::DelayExplanation;
 
 use super::execution_ref::ExecutionRef;
 
-/// Explain where the time of an execution or a run went, and who held what it waited for
+/// Explain where the time of an execution went, and who held it up
 #[derive(Debug, Args)]
 #[command(
     after_long_help = "Examples:\n  escapement why payroll          its latest run\n  escapement why payroll#88"

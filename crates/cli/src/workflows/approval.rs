@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
+use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, visible};
@@ -17,7 +18,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::arguments::listing::ListOptions;
-use crate::executions::execution_ref::execution_instead_of_task;
+use crate::executions::execution_ref::{ExecutionRef, execution_instead_of_task};
 use crate::tasks::task_ref::{TaskRef, find_any};
 
 const EXAMPLES: &str = "Examples:
@@ -48,7 +49,7 @@ pub(crate) enum ApprovalCommand {
         #[command(flatten)]
         page: ListOptions,
     },
-    /// Show what a decision on an approval covers
+    /// Show what a decision on an approval covers, or the decision once it is made
     #[command(after_long_help = EXAMPLES)]
     Show(ApprovalName),
 }
@@ -100,6 +101,35 @@ fn parse_digest(text: &str) -> Result<Hash, String> {
 }
 
 impl ApprovalName {
+    /// The last decision on the step or in the run that it selects, or in its task's latest run.
+    async fn last_decision(&self, client: &Client) -> Option<ApprovalDecision> {
+        let fetch = async |path: [&str; 3]| client.fetch::<Value>(&Request::get(path)).await.ok();
+        let id = self.target.to_string().parse::<ExecutionRef>().ok()?.find(client).await.ok()?;
+        let mut steps = vec![(String::new(), id.to_string())];
+        if !id.is_step() {
+            let run = fetch(["api", "runs", &id.to_string()]).await?;
+            let selected = run["steps"].as_array()?.iter().filter(|it| {
+                it["matrix"].is_null() && self.step.as_ref().is_none_or(|step| it["name"] == **step)
+            });
+            steps = selected
+                .filter_map(|it| {
+                    Some((it["finished_at"].as_str()?.to_owned(), it["execution_id"].as_str()?.to_owned()))
+                })
+                .collect();
+            steps.sort();
+        }
+        for (_, id) in steps.into_iter().rev() {
+            let mut execution = fetch(["api", "executions", &id]).await?;
+            if execution["attempt"] == 0 && execution["result"].is_object() {
+                execution["result"]["execution_id"] = id.into();
+                if let Ok(decision) = serde_json::from_str(&execution["result"].to_string()) {
+                    return Some(decision);
+                }
+            }
+        }
+        None
+    }
+
     /// The id of the one approval that it selects.
     async fn find(&self, client: &Client) -> Result<String, Failure> {
         let specific = execution_instead_of_task(&self.target, client).await?;
@@ -151,8 +181,23 @@ impl ApprovalCommand {
                 screen.list(&client.execute(&request).await?, table)
             }
             Self::Show(name) => {
-                let request = Request::get(["api", "approvals", &name.find(client).await?]);
-                screen.response(&client.execute(&request).await?, sheet)
+                let waiting = async {
+                    client.execute(&Request::get(["api", "approvals", &name.find(client).await?])).await
+                };
+                let failure = match waiting.await {
+                    Ok(response) => return screen.response(&response, sheet),
+                    Err(failure) => failure,
+                };
+                let Some(decision) = name.last_decision(client).await else { return Err(failure) };
+                match screen.output {
+                    Output::Json => {
+                        let mut document = json!(decision);
+                        // As while it waits.
+                        document["id"] = document["execution_id"].clone();
+                        screen.line(&document.to_string())
+                    }
+                    Output::Table => screen.formatted(&decision_sheet(&decision, screen.zone)),
+                }
             }
         }
     }
@@ -230,6 +275,17 @@ fn table(approvals: &[Approval], zone: Zone) -> String {
         ]);
     }
     table.to_string()
+}
+
+fn decision_sheet(decided: &ApprovalDecision, zone: Zone) -> String {
+    let mut sheet = Sheet::default();
+    sheet.line("id", &decided.execution_id);
+    sheet.line("decision", format!("{} by {}", decided.decision, decided.approver));
+    sheet.line("decided", exact_time(&decided.decided_at, zone));
+    sheet.line("comment", decided.comment.clone().unwrap_or_default());
+    sheet.line("digest", &decided.digest);
+    sheet.line("proof", format!("escapement audit prove {}", decided.audit_seq));
+    sheet.to_string()
 }
 
 fn sheet(approval: &Approval, zone: Zone) -> String {

@@ -1,5 +1,6 @@
 //! Tests of every key type, and of the known token forgery techniques.
 
+use jsonwebtoken::jwk::JwkSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
@@ -283,6 +284,12 @@ fn a_key_set_verifies_by_key_id_and_type() {
     let p256 = EncodingKey::from_ec_pem(&P256.private).expect("key");
     let ed = EncodingKey::from_ed_pem(&ED.private).expect("key");
     let set = JwkSet { keys: vec![jwk(&p256, Algorithm::ES256, "a"), jwk(&ed, Algorithm::EdDSA, "b")] };
+    let mut set = serde_json::json!(set);
+    let unusable = [
+        serde_json::json!({"kty": "OKP", "crv": "Ed448", "x": "AA"}),
+        serde_json::json!({"kty": "RSA", "n": "AQAB", "e": "AQAB"}),
+    ];
+    set["keys"].as_array_mut().expect("keys").extend(unusable);
     let json = serde_json::to_vec(&set).expect("JSON");
     let set = Keys::from_key_set(&json).expect("key set");
     assert!(matches!(mint(&set), Err(MintError::CannotSign)));

@@ -45,6 +45,9 @@ pub struct ReportQuery {
     pub objective: Option<u32>,
 }
 
+/// The deleted tasks whose names are looked up in the log.
+const DELETED_NAMES_MAX: usize = 1_000;
+
 /// A report's data, before rendering.
 #[derive(Clone, Debug)]
 pub struct Report {
@@ -93,7 +96,16 @@ impl Report {
                 ServiceError::internal("the step of a report is not whole quarters of an hour")
             })
         };
-        let now = count(from, to, Some(query.step()), None).await?;
+        let mut now = count(from, to, Some(query.step()), None).await?;
+        for (task, name, _) in
+            now.tasks.iter_mut().filter(|(_, name, _)| name.is_none()).take(DELETED_NAMES_MAX)
+        {
+            *name = service
+                .task_service()
+                .name_of_deleted(caller.tenant(), *task)?
+                .map(|name| format!("{name} (deleted)"));
+            tokio::task::coop::consume_budget().await;
+        }
         // A large range is widened, and the previous period must not overlap it.
         let (from, to) = now.range;
         let earlier = from.minus(query.period);
@@ -116,7 +128,7 @@ impl Report {
         let total = &self.now.total;
         match total.success_rate() {
             None => format!("{}: no executions finished in {}", self.tenant, self.query.period),
-            Some(rate) => format!("{}: {} of {} succeeded", self.tenant, format_rate(rate), runs(total)),
+            Some(rate) => format!("{}: {} of {} succeeded", self.tenant, format_rate(rate), finished(total)),
         }
     }
 }
@@ -149,7 +161,7 @@ impl Report {
         let missed = self.now.tasks.iter().filter_map(|(task, name, metrics)| {
             let rate = metrics.success_rate().filter(|rate| *rate < objective)?;
             let name = name.clone().unwrap_or_else(|| task.to_string());
-            Some(format!("{name}: {} of {} succeeded", format_rate(rate), runs(metrics)))
+            Some(format!("{name}: {} of {} succeeded", format_rate(rate), finished(metrics)))
         });
         let missed: Vec<String> = missed.collect();
         let lines = if missed.is_empty() { vec!["every task met it".to_owned()] } else { missed };
@@ -173,9 +185,22 @@ impl Report {
     }
 }
 
-fn runs(metrics: &ExecutionAggregates) -> String {
-    let count = metrics.count();
+fn executions(count: u64) -> String {
     format!("{count} {}", if count == 1 { "execution" } else { "executions" })
+}
+
+fn runs(metrics: &ExecutionAggregates) -> String {
+    executions(metrics.count())
+}
+
+/// The executions of which the success rate is a share.
+fn finished(metrics: &ExecutionAggregates) -> String {
+    executions(metrics.succeeded() + metrics.failed())
+}
+
+/// The executions that the success rate leaves out.
+fn others(metrics: &ExecutionAggregates) -> u64 {
+    metrics.count() - metrics.succeeded() - metrics.failed()
 }
 
 fn format_rate(rate: u64) -> String {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Report, format_duration, runs};
+use super::{Report, format_duration, others, runs};
 
 /// Maximum number of tasks listed individually.
 const TASKS: usize = 20;
@@ -24,12 +24,16 @@ impl Report {
             let name = name.clone().unwrap_or_else(|| task.to_string());
             let took = format_duration(metrics.duration().map(|duration| duration.p50));
             let took = if took.is_empty() { took } else { format!("; median duration {took}") };
+            let rest = Some(others(metrics)).filter(|count| *count > 0);
+            let rest =
+                rest.map(|count| format!(", {count} unfinished, skipped or cancelled")).unwrap_or_default();
             let delay =
                 metrics.start_delay().map(|delay| delay.p99).filter(|delay| *delay >= START_DELAY_MIN_MS);
             let delay = delay
                 .map(|delay| format!("; start delay p99 {}", format_duration(Some(delay))))
                 .unwrap_or_default();
-            let _ = writeln!(text, "{name}: {}, {} failed{took}{delay}", runs(metrics), metrics.failed());
+            let _ =
+                writeln!(text, "{name}: {}, {} failed{rest}{took}{delay}", runs(metrics), metrics.failed());
         }
         if self.now.tasks.len() > TASKS {
             let _ = writeln!(text, "and {} more tasks", self.now.tasks.len() - TASKS);

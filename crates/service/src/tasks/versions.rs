@@ -16,6 +16,7 @@ use super::redaction::conceal;
 use crate::audit::events::first_position;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::read_models::ExecutionQuery;
 use crate::read_models::StreamPage;
 
 /// Events read per batch while searching for one that has a version.
@@ -64,6 +65,16 @@ impl<'a> TaskService<'a> {
             found.push(known);
         }
         Ok(found)
+    }
+
+    /// The name that a deleted task had at its last execution, while both are retained.
+    pub(crate) fn name_of_deleted(self, tenant: &str, id: TaskId) -> Result<Option<String>, ServiceError> {
+        let Some(tenant) = self.tenant_number(tenant) else { return Ok(None) };
+        let query = ExecutionQuery { task: Some(id), ..ExecutionQuery::newest(1) };
+        let Some(last) = self.deps.read_models.executions(tenant, &query)?.items.pop() else {
+            return Ok(None);
+        };
+        Ok(self.stored_version(tenant, id, None, last.task_version)?.map(|version| version.definition.name))
     }
 
     /// One version of a task's definition, unless its event was pruned. `head` is none for a deleted task.

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_formats::text::odd_character;
 use escapement_formats::yaml::{self, Rejection, RespelledNumber};
 use serde_json::{Number, Value};
 
@@ -19,6 +20,10 @@ const EXACT_DIGITS: usize = 15;
 
 /// Parses the documents in a text. Without a known extension it is YAML, a superset of JSON.
 pub(crate) fn documents(source: &str, extension: Option<&str>, text: &str) -> Result<Vec<Value>, Failure> {
+    // A no-break space is valid YAML, but becomes part of a key.
+    if let Some(found) = odd_character(text, None) {
+        note(&visible(&format!("warning: {source}, {found}")));
+    }
     let wrong =
         |what: &str, error: &dyn Display| Failure::stopped(format!("{source} is not {what}: {error}"));
     let (documents, respelled) = match extension.map(str::to_ascii_lowercase).as_deref() {
