@@ -207,7 +207,7 @@ def check_scraping(deployment: Deployment, admin: str) -> None:
 
 
 def check_keda_example(deployment: Deployment, admin: str) -> None:
-    manual = (PACKAGING.parent / "docs" / "workers.md").read_text()
+    manual = (PACKAGING.parent / "docs/guides/workers.md").read_text()
     [example] = re.findall(r"```yaml\n(apiVersion: keda\.sh.*?)```", manual, re.DOTALL)
     trigger = yaml.safe_load(example)["spec"]["triggers"][0]["metadata"]
     # KEDA sends the request from its own namespace.

@@ -1,4 +1,4 @@
-# An agent that runs container actions as Jobs in the namespace `batch` (docs/kubernetes.md).
+# An agent that runs container actions as Jobs in the namespace `batch` (docs/guides/kubernetes.md).
 # Set its image, `addresses` and `container_images` below. Then:
 #   kubectl apply -f packaging/kubernetes-agent.yaml
 #   escapement agent token --name kubernetes |

@@ -9,7 +9,7 @@
 COMMAND is `pytest ...`, `cargo nextest run ...`, or anything else that writes JUnit XML to the FILE of --junit.
 
 Exit status: 0 all passed, 1 some failed, 2 the tests could not be run, or there were none.
-Needs Python 3.9 or later, and nothing else. docs/test-engines.md is the manual.
+Needs Python 3.9 or later, and nothing else. docs/guides/test-engines.md is the manual.
 """
 from __future__ import annotations
 

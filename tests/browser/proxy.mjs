@@ -1,6 +1,6 @@
 // A cluster behind nginx, configured as in the manual, with sign-in through an OpenID Connect provider.
 //
-//     node proxy.mjs BINARY docs/proxy.md
+//     node proxy.mjs BINARY docs/operations/proxy.md
 //
 // Needs `npm ci` in this folder, and nginx, openssl and Chromium on the path. Everything listens on loopback.
 import assert from "node:assert/strict";
@@ -18,7 +18,7 @@ import { startCluster } from "./cluster.mjs";
 import { CLIENT, startProvider } from "./provider.mjs";
 
 const [binary, manual] = process.argv.slice(2);
-if (!manual) throw new Error("usage: node proxy.mjs BINARY docs/proxy.md");
+if (!manual) throw new Error("usage: node proxy.mjs BINARY docs/operations/proxy.md");
 const directory = mkdtempSync(join(tmpdir(), "escapement-proxy-"));
 const [certificate, key, secretFile] = ["tls.pem", "tls.key", "oidc.secret"].map((name) => join(directory, name));
 const cleanups = [() => rmSync(directory, { recursive: true, force: true })];

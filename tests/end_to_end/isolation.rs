@@ -308,7 +308,8 @@ fn the_working_directory_is_removed_when_the_node_dies() {
 
 /// The documented environment variables that a program gets if its task sets none and no items are retried.
 fn documented_variables() -> Vec<&'static str> {
-    let tables = include_str!("../../docs/programs.md").lines().filter_map(|line| line.strip_prefix("| "));
+    let tables =
+        include_str!("../../docs/guides/programs.md").lines().filter_map(|line| line.strip_prefix("| "));
     let names =
         tables.flat_map(|row| row.split(" | ").next().unwrap_or_default().split('`').skip(1).step_by(2));
     let mut names: Vec<_> = names

@@ -41,7 +41,7 @@ pub(crate) fn shown(api: &Api, reference: &str) -> Value {
 
 /// The example of the manual, with a build that fails while the file `broken` exists.
 fn manual_example(development: &Development, target: &Target) -> String {
-    let page = fs::read_to_string(repository().join("docs/workflow-calls.md")).expect("the page");
+    let page = fs::read_to_string(repository().join("docs/guides/workflow-calls.md")).expect("the page");
     let yaml = page.split("```yaml\n").nth(1).and_then(|block| block.split("```").next()).expect("a block");
     let directory = development.scratch_dir().display().to_string();
     let build = format!(

@@ -46,7 +46,7 @@ fn leadership_is_transferred_and_nodes_are_reconfigured_moved_and_upgraded() {
     follow_runbook("operations/slow-disk.md", "A disk is slow", &mut cluster, &[]);
     cluster.make_leader(1);
     follow_runbook("operations/leader-changes.md", "The leader changes frequently", &mut cluster, &[]);
-    follow_runbook("upgrading.md", "Rolling upgrade", &mut cluster, &[]);
+    follow_runbook("operations/upgrading.md", "Rolling upgrade", &mut cluster, &[]);
     cluster.make_leader(1);
     follow_runbook("operations/moving.md", "Moving to other machines", &mut cluster, &[]);
     cluster.relocate(2);
@@ -131,7 +131,7 @@ fn a_certificate_is_renewed() {
 fn every_alert_has_a_runbook() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let rules = fs::read_to_string(root.join("packaging/prometheus/rules.yaml")).expect("readable");
-    let table = fs::read_to_string(root.join("docs/operations.md")).expect("readable");
+    let table = fs::read_to_string(root.join("docs/operations/README.md")).expect("readable");
     let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     let pages: Vec<&str> =
         rules.lines().filter_map(|line| line.trim().strip_prefix("runbook: docs/")).collect();
@@ -139,6 +139,10 @@ fn every_alert_has_a_runbook() {
     for (alert, page) in alerts.iter().zip(pages) {
         let text = fs::read_to_string(root.join("docs").join(page)).expect(page);
         assert!(text.contains(&format!("`{alert}`")), "{page} names {alert}");
-        assert!(table.contains(&format!("({page})")) && table.contains(&format!("`{alert}`")), "{alert}");
+        assert!(
+            table.contains(&format!("({})", page.trim_start_matches("operations/")))
+                && table.contains(&format!("`{alert}`")),
+            "{alert}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Runs the two workflows of `docs/workflows.md` as they are written, with scripts in place of `/srv`.
+//! Runs the two workflows of `docs/guides/workflows.md` as they are written, with scripts in place of `/srv`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -32,7 +32,7 @@ impl Guide {
             fs::write(guide.file(name), script).expect("written");
             fs::set_permissions(guide.file(name), fs::Permissions::from_mode(0o755)).expect("executable");
         }
-        let page = fs::read_to_string(repository().join("docs/workflows.md")).expect("the page");
+        let page = fs::read_to_string(repository().join("docs/guides/workflows.md")).expect("the page");
         let (_, section) = page.split_once(&format!("## {heading}\n")).expect("the heading");
         let (_, block) = section.split_once("```yaml\n").expect("a block");
         let yaml = block.split_once("```").expect("its end").0.replace("/srv/", &directory);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests run for Escapement as docs/test-engines.md says, by packaging/test-runner/run_tests.py.
+"""Tests run for Escapement as docs/guides/test-engines.md says, by packaging/test-runner/run_tests.py.
 
     check.py BINARY
 

@@ -1,0 +1,2 @@
+hooks:
+- {name: git, verify: none, event: push, sender: /sender/login}

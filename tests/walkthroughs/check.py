@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""Runs the commands of the walkthroughs in `docs/getting-started`, and compares their output.
+
+    check.py BINARY [NAME...]
+
+Every line of a `sh` block must succeed. In a `console` block, the lines after `$ COMMAND` are its output, in which `…`
+stands for any text and all spacing is alike. A command that only reads is repeated until its output matches.
+"""
+
+import os
+import pathlib
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+READS = re.compile(r"escapement (\w+ (list|show|trend|flaky)|logs|status)\b")
+TIMEOUT_SECONDS = 120
+
+
+def commands(page: str) -> Iterator[tuple[str, str | None]]:
+    """Yields each command, with its expected output if the page shows it."""
+    for kind, block in re.findall(r"^```(sh|console)\n(.*?)^```", page.replace("\\\n", ""), re.M | re.S):
+        if kind == "sh":
+            yield from ((line, None) for line in block.splitlines())
+        else:
+            yield from re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block, re.M)
+
+
+def matches(expected: str, output: str) -> bool:
+    parts = (re.escape(part.strip()) for part in " ".join(expected.split()).split("…"))
+    return re.fullmatch(".*".join(parts), " ".join(output.split())) is not None
+
+
+class Terminal:
+    """One shell for all commands of a page, so that variables and the directory carry over."""
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        self.output = directory / "output"
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("ESCAPEMENT_")}
+        environment |= {"PATH": f"{directory}/bin:{os.environ['PATH']}", "ESCAPEMENT_ADDRESS": f"http://{self.address}"}
+        self.shell = subprocess.Popen(["bash"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                      cwd=directory, env=environment, start_new_session=True)
+
+    def run(self, command: str) -> tuple[int, str]:
+        assert self.shell.stdin and self.shell.stdout
+        command = command.replace("127.0.0.1:7070", self.address)
+        command = command.replace("escapement dev", f"escapement dev --listen {self.address}")
+        # A background process keeps the file that it was started with.
+        self.output.unlink(missing_ok=True)
+        print(f"{{ {command}\n}} </dev/null >'{self.output}' 2>&1; echo $?", file=self.shell.stdin, flush=True)
+        return int(self.shell.stdout.readline()), self.output.read_text()
+
+    def is_node_ready(self) -> bool:
+        try:
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.address}/readyz").close()
+        except OSError:
+            return False
+        return True
+
+    def check(self, command: str, expected: str | None) -> None:
+        signal.alarm(2 * TIMEOUT_SECONDS)
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        status, output = self.run(command)
+        while command.startswith("escapement dev") and not self.is_node_ready():
+            time.sleep(0.2)
+        while not (status == 0 if expected is None else matches(expected, output)):
+            if not READS.match(command) or time.monotonic() > deadline:
+                raise SystemExit(f"$ {command}\nexited with {status} and printed:\n{output}\nexpected:\n{expected}")
+            time.sleep(0.3)
+            status, output = self.run(command)
+
+    def close(self) -> None:
+        os.killpg(self.shell.pid, signal.SIGKILL)
+        self.shell.wait()
+
+
+def walk_through(binary: pathlib.Path, name: str) -> None:
+    steps = list(commands((ROOT / "docs/getting-started" / f"{name}.md").read_text()))
+    if not any(expected for _, expected in steps):
+        raise SystemExit(f"{name}.md shows no output")
+    with tempfile.TemporaryDirectory(prefix="escapement-walkthrough-") as scratch:
+        directory = pathlib.Path(scratch)
+        for folder in (f"examples/{name}", "sdk/python"):
+            shutil.copytree(ROOT / folder, directory / folder, ignore=shutil.ignore_patterns(".*", "data"))
+        (directory / "bin").mkdir()
+        (directory / "bin/escapement").symlink_to(binary)
+        terminal = Terminal(directory)
+        try:
+            for command, expected in steps:
+                signal.signal(signal.SIGALRM, lambda *_, hung=command: sys.exit(f"$ {hung}\ndid not finish"))
+                terminal.check(command, expected)
+        finally:
+            terminal.close()
+    print(f"{name}: {len(steps)} commands did what the page says")
+
+
+if __name__ == "__main__":
+    for example in sys.argv[2:] or sorted(path.name for path in (ROOT / "examples").iterdir()):
+        walk_through(pathlib.Path(sys.argv[1]).resolve(), example)
