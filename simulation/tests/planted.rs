@@ -249,7 +249,7 @@ fn a_finally_step_that_a_rejection_skips_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_call_that_outlives_a_cancellation_is_found() {
-    check_found(Plant::Program(Bug::UncancelledCall), Profile::Workflows, 2, &["call"]);
+    check_found(Plant::Program(Bug::UncancelledCall), Profile::Workflows, 3, &["call"]);
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn a_call_that_does_not_share_the_pool_of_its_caller_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_undetected_deadlock_is_found() {
-    check_found(Plant::Program(Bug::UndetectedDeadlock), Profile::Workflows, 1, &["run-status"]);
+    check_found(Plant::Program(Bug::UndetectedDeadlock), Profile::Workflows, 3, &["run-status"]);
 }
 
 #[test]

@@ -101,7 +101,8 @@ impl CallChecker {
         let Event::TaskFailed { execution, ended, .. } = event else { return Ok(()) };
         let error = ended.error.as_deref().filter(|error| error.starts_with("deadlock")).unwrap_or_default();
         let step = self.callers.get(execution).unwrap_or(execution);
-        let mut pools = self.runs.get(step).into_iter().flat_map(|rules| rules.pools());
+        let claims = self.runs.get(step).and_then(|rules| rules.claims.as_ref());
+        let mut pools = claims.into_iter().flat_map(|claims| claims.resources.keys());
         let is_own = pools.any(|pool| error.contains(&format!("`{pool}`")));
         ensure(!is_own, "call", || format!("{execution} is refused for a pool that its run holds"))
     }
