@@ -73,20 +73,21 @@ escapement import dkron jobs.json --apply";
 
 /// The top-level commands by purpose, everyday ones first.
 const GROUPS: [(&str, &str); 7] = [
-    ("Everyday", "dev status task apply logs why run execution approve reject exec"),
-    ("Definitions", "import export changes undo schedule calendar secret pool limit"),
-    ("Starting work", "timer event hook agent queue"),
-    ("Results", "tests artifact approval statistics report notification alert monitor breaker"),
-    ("Access and audit", "token access user tenant quota audit legal-hold"),
-    ("Cluster", "server config cluster backup recover storage bench"),
-    ("Tools", "schema completion"),
+    ("everyday", "dev status task apply logs why run execution approve reject exec"),
+    ("definitions", "import export changes undo schedule calendar secret pool limit"),
+    ("starting work", "timer event hook agent queue"),
+    ("results", "tests artifact approval statistics report notification alert monitor breaker"),
+    ("access and audit", "token access user tenant quota audit legal-hold"),
+    ("cluster", "server config cluster backup recover storage bench"),
+    ("tools", "schema completion"),
 ];
 
 /// Lists the top-level commands under headings, which clap cannot do.
 fn grouped(command: Command) -> Command {
     let mut template = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in GROUPS {
-        template += &format!("{heading}:\n");
+        // Scripts find the commands under the word that clap prints.
+        template += &format!("Commands: {heading}\n");
         for below in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
             template += &format!("  {:<12}  {}\n", below.get_name(), below.get_about().unwrap_or_default());
         }
