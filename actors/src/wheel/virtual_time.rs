@@ -27,7 +27,7 @@ use crate::task::overdue;
 /// The delay before work is proposed again that has changed nothing.
 const RETRY_DELAY: Span = Span::seconds(1);
 
-/// See the [module](self).
+/// A leader whose caller advances its time.
 #[non_exhaustive]
 pub struct VirtualLeader {
     /// The records that the caller has not taken yet.
