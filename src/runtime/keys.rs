@@ -50,6 +50,8 @@ pub(super) fn watch_token_keys(
 /// Reloads `keys` whenever the file changes.
 async fn follow_file(path: PathBuf, source: KeySource, keys: Keys, changed: OnKeysChanged) {
     let mut seen = changed_at(&path);
+    // The first load precedes the start of the log, so its warnings about ignored keys went nowhere.
+    let _ = source.load();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let found = changed_at(&path);

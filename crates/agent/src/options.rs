@@ -151,13 +151,15 @@ impl File {
     }
 }
 
-/// Checks an agent's file, and describes it. Returns `None` for a file that has none of an agent's own keys.
+/// Checks an agent's file, and describes it. Returns `None` for another kind of file.
 #[must_use]
 pub fn check_file(path: &Path) -> Option<Result<String, Failure>> {
     let table: toml::Table = std::fs::File::open(path).and_then(text::read).ok()?.parse().ok()?;
-    ["addresses", "data", "join_file", "kubernetes"]
-        .iter()
-        .find(|key| table.contains_key(**key) && !table.contains_key("node"))?;
+    let has_own_key =
+        ["addresses", "data", "join_file", "kubernetes"].iter().any(|key| table.contains_key(*key));
+    if table.contains_key("node") || !has_own_key && !table.keys().eq(["execution"]) {
+        return None;
+    }
     // Options can give these two.
     let options = RunOptions { config: Some(path.into()), data: Some(".".into()), ..RunOptions::default() };
     let resolved =

@@ -105,7 +105,7 @@ impl ManageCommand {
                 }
                 let response =
                     client.execute(&Request::post(["api", "agent-tokens"]).body(body.to_string())).await?;
-                let details = response.parse::<NewJoinToken>()?.details;
+                let NewJoinToken { details, token, .. } = response.parse()?;
                 let users = if details.uses == 1 {
                     "one agent".to_owned()
                 } else {
@@ -115,7 +115,11 @@ impl ManageCommand {
                     "this token is shown once; {users} can join with it (--uses) until {}: pass it to `escapement agent run --join`",
                     short_time(&details.expires_at, screen.zone)
                 ));
-                screen.response(&response, |created: &NewJoinToken, _| format!("{}\n", created.token))
+                if screen.style.is_terse {
+                    screen.line(&token)
+                } else {
+                    screen.confirmation(&response, &token)
+                }
             }
             Self::Tokens(options) => {
                 screen.list(&client.execute(&options.request("agent-tokens")).await?, token_table)

@@ -226,7 +226,7 @@ impl Decision {
         let request = Request::post(["api", "executions", &id, verb]).idempotent().json(&body)?;
         screen.response(&client.execute(&request).await?, |decided: &ApprovalDecision, _| {
             let ApprovalDecision { decision, approver, audit_seq, .. } = decided;
-            format!("{id} was {decision} by {approver}; `escapement audit prove {audit_seq}` proves it\n")
+            format!("{id} was {decision} by {approver}; an auditor proves it with `escapement audit prove {audit_seq}`\n")
         })
     }
 
