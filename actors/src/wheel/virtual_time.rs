@@ -30,7 +30,7 @@ const RETRY_DELAY: Span = Span::seconds(1);
 /// A leader whose caller advances its time.
 #[non_exhaustive]
 pub struct VirtualLeader {
-    /// The records that the caller has not taken yet.
+    /// The new records. The caller drains them.
     pub records: Vec<Record>,
     replica: Replica,
     now: Timestamp,
