@@ -272,6 +272,8 @@ class Checks:
     def check_an_api_server_that_is_down(self):
         running, ending = self.counter("through", 5 * OUTAGE_SECONDS + 100), self.counter("during", 50)
         in_time = self.counter("in-time", 50, timeout=f"{OUTAGE_SECONDS}s")
+        retry = {"max_attempts": 2, "initial_delay": "1ms"}
+        once = self.counter("once", 50, timeout="30s", retry=retry, delivery="at_most_once")
         self.cluster.kill("kube-apiserver")
         back_at, early = time.monotonic() + OUTAGE_SECONDS, self.start(job("early", "true"))
         self.await_wait(early, "cannot reach the Kubernetes API server")
@@ -282,6 +284,11 @@ class Checks:
         self.cluster.start_api_server()
         self.assert_counted_once(ending, 50)
         self.assert_counted_once(in_time, 50)
+        # Whether the agent sees its success is a race with the deletion of its Pod.
+        until("it has ended", lambda: self.api(f"executions/{once}")["status"] in FINAL)
+        row = self.api(f"executions/{once}")
+        print(f"  past its Job's deadline: {row['status']}")
+        assert row["attempt"] == 1 and (row["status"] == "succeeded" or "is unknown" in row["error"]), row
         self.assert_counted_once(running, 5 * OUTAGE_SECONDS + 100)
         assert [self.ended(execution, "succeeded")["attempt"] for execution in (early, late)] == [1, 1]
 

@@ -189,7 +189,7 @@ impl Attempt {
                 let has_pod = !self.read_pods().await.is_empty();
                 let known = status.borrow_and_update().clone();
                 // The container may have exited in time during an outage. If not, its node enforces the timeout too.
-                let is_stale = has_pod && self.api.is_recovering();
+                let is_stale = self.api.is_recovering();
                 let stop = stop.filter(|it| *it != Verdict::TimedOut || !is_stale);
                 if let Some(verdict) =
                     known.verdict().or(known.verdict_without_pod().filter(|_| !has_pod)).or(stop)
@@ -215,7 +215,12 @@ impl Attempt {
         // Kubernetes, or another instance, has enforced the timeout first.
         let is_overdue =
             SystemClock.now() >= self.terms.deadline() && status.borrow().job_end == Some(Verdict::TimedOut);
-        if is_overdue && matches!(verdict, Verdict::Disrupted(_)) { Verdict::TimedOut } else { verdict }
+        let is_seen = status.borrow().has_stopped();
+        if is_overdue && is_seen && matches!(verdict, Verdict::Disrupted(_)) {
+            Verdict::TimedOut
+        } else {
+            verdict
+        }
     }
 
     /// Deletes the Job, and waits until the watches show neither it nor its Pod, or for some time.

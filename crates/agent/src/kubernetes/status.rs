@@ -241,9 +241,13 @@ impl Status {
     /// The verdict once it is certain that no Pod exists.
     pub(super) fn verdict_without_pod(&self) -> Option<Verdict> {
         let disruption = self.pod.as_ref().and_then(|pod| pod.disruption.clone());
-        self.job_end
-            .clone()
-            .map(|end| disruption.filter(|_| end != Verdict::TimedOut).map_or(end, Verdict::Disrupted))
+        // The Job's deadline also deletes a Pod whose success an outage has kept from being reported.
+        let unknown =
+            "its Pod was deleted after its timeout, before the agent saw it end, so its outcome is unknown";
+        Some(match self.job_end.clone()? {
+            Verdict::TimedOut => Verdict::Disrupted(unknown.into()),
+            end => disruption.map_or(end, Verdict::Disrupted),
+        })
     }
 
     /// Why its container has not started, or why its Pod outlasts that.

@@ -133,9 +133,13 @@ fn a_deleted_pod_succeeds_only_if_it_is_known_to_have_exited_before() {
             assert_eq!(status.verdict().map(|it| matches!(it, Verdict::Exited(_))), Some(is_success));
         }
     }
-    let mut status = Status::default();
-    status.take_job(&json!({ "status": { "conditions": [{ "type": "Complete", "status": "True" }] } }));
-    assert!(matches!(status.verdict_without_pod(), Some(Verdict::Disrupted(_))));
+    for (kind, reason) in [("Complete", ""), ("Failed", "DeadlineExceeded")] {
+        let mut status = Status::default();
+        status.take_job(
+            &json!({ "status": { "conditions": [{ "type": kind, "status": "True", "reason": reason }] } }),
+        );
+        assert!(matches!(status.verdict_without_pod(), Some(Verdict::Disrupted(_))), "{kind}");
+    }
 }
 
 #[test]
