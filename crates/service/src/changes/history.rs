@@ -19,12 +19,13 @@ use escapement_security::Permission;
 use super::ChangeService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::Mark;
+use crate::read_models::{EventQuery, Mark};
 
 /// The changes that one request examines, including those that its caller may not see.
 const EXAMINED_MAX: usize = 1_000;
 /// The events of one change that are read.
 const EVENTS_MAX: usize = 100_000;
+const PAGE_EVENTS: u64 = 128;
 
 /// One change.
 #[derive(Clone, Debug)]
@@ -266,16 +267,46 @@ impl<'a> ChangeService<'a> {
         let is_near = |other: &Record| {
             entry(other) == entry(record) && other.header.command.is_none_or(|it| Some(it) == header.command)
         };
-        let mut sequence = header.sequence;
-        while self.event_at(header.tenant, sequence - 1)?.is_some_and(|other| is_near(&other)) {
-            sequence -= 1;
+        let page = |after: u64, count: u64| self.events_in(header.tenant, after..after + count);
+        let mut first = header.sequence;
+        while first > 1 {
+            let limit = PAGE_EVENTS.min(first - 1);
+            let earlier = page(first - 1 - limit, limit)?;
+            let near = earlier.iter().rev().take_while(|it| is_near(it));
+            let count = near.count() as u64;
+            first -= count;
+            if count < limit {
+                break;
+            }
         }
-        while let Some(other) = self.event_at(header.tenant, sequence)?.filter(is_near) {
-            records.extend(
-                Some(other)
-                    .filter(|it| it.header.command == header.command && Subject::changed_by(it).is_some()),
-            );
-            sequence += 1;
+        let mut after = first - 1;
+        loop {
+            let near: Vec<_> = page(after, PAGE_EVENTS)?.into_iter().take_while(is_near).collect();
+            let count = near.len() as u64;
+            after += count;
+            let is_part =
+                |it: &Record| it.header.command == header.command && Subject::changed_by(it).is_some();
+            records.extend(near.into_iter().filter(is_part));
+            if count < PAGE_EVENTS {
+                return Ok(records);
+            }
+        }
+    }
+
+    /// The retained events after the start of a range, up to its end. Reading them singly would decode a block for each.
+    fn events_in(
+        self,
+        tenant: TenantId,
+        Range { start, end }: Range<u64>,
+    ) -> Result<Vec<Record>, ServiceError> {
+        let (mut records, mut next) = (Vec::new(), Some(start));
+        // A page can end early, for its size.
+        while let Some(after) = next.filter(|after| *after < end) {
+            let limit = usize::try_from(end - after).unwrap_or(usize::MAX);
+            let page =
+                self.deps.read_models.events(tenant, &EventQuery { after, limit, from: None, to: None })?;
+            records.extend(page.records.into_iter().filter(|record| record.header.sequence <= end));
+            next = page.next;
         }
         Ok(records)
     }
