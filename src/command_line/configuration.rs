@@ -143,6 +143,15 @@ mod tests {
     }
 
     #[test]
+    fn a_file_with_only_execution_is_checked_as_an_agents() {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let file = directory.path().join("agent.toml");
+        std::fs::write(&file, "[execution]\nslots = 3\n").expect("written");
+        let summary = escapement_agent::check_file(&file).expect("an agent's file").expect("valid");
+        assert!(summary.ends_with("3 slots"), "{summary}");
+    }
+
+    #[test]
     fn a_missing_file_is_named() {
         let mut out = Vec::new();
         let failure = check(

@@ -392,7 +392,11 @@ pub fn check(path: &Path) -> Result<String, ConfigError> {
         nodes.join(", ")
     );
     let exposed: Vec<String> = config.nodes.iter().flat_map(|node| config.exposed(node)).collect();
-    for warning in config.warnings.into_iter().chain(root_warning).chain(exposed) {
+    // The file may exist only on the nodes.
+    let has_key_set = matches!(&config.keys, KeySource::KeySetFile(file) if file.exists());
+    let unusable = has_key_set.then(|| config.load_keys().err()).flatten();
+    let unusable = unusable.map(|error| format!("a node would not start: {error}"));
+    for warning in config.warnings.into_iter().chain(root_warning).chain(exposed).chain(unusable) {
         found += &format!("\nwarning: {warning}");
     }
     Ok(found)

@@ -65,7 +65,9 @@ pub fn odd_character(text: &str, line: Option<usize>) -> Option<String> {
             let is_at_syntax = before.is_empty()
                 || before.ends_with([':', ',', '=', '{', '['])
                 || before.trim_start() == "-";
-            let is_before_syntax = content[at + character.len_utf8()..].starts_with([':', '=']);
+            let after = &content[at + character.len_utf8()..];
+            let is_before_syntax =
+                after.starts_with([':', '=']) || character.is_whitespace() && after.trim().is_empty();
             (!is_quoted && (is_at_syntax || is_before_syntax || line.is_some())).then(|| {
                 format!("line {number}, column {column} has {name} (U+{:04X})", u32::from(character))
             })
@@ -99,6 +101,7 @@ mod tests {
             odd_character("a: 1\nb:\u{a0}2", None).unwrap(),
             "line 2, column 3 has a no-break space (U+00A0)"
         );
+        assert!(odd_character("a: 5m\u{a0}", None).unwrap().starts_with("line 1, column 6"));
         assert!(odd_character("a = \u{201c}b\u{201d}", None).unwrap().contains("quote"));
         assert_eq!(odd_character("a: 10\u{a0}km\nb: ':\u{a0}'\n# c:\u{a0}", None), None);
     }

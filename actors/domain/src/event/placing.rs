@@ -84,7 +84,7 @@ pub enum PlacementEvent {
         /// When the turn expires unless a worker polls again; the time of the event if no turn is kept.
         until: Timestamp,
     },
-    /// Work has waited in a queue with no external worker. Before format 17, it stands for
+    /// Work has waited in a queue with no external worker. In the log of an old release, it can stand for
     /// `QueueAttendanceExpired`.
     QueueUnattended {
         /// The queue.

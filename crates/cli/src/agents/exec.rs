@@ -93,6 +93,25 @@ impl ExecCommand {
         outcome.and(deleted)
     }
 
+    /// The name of the program, or of the first one that a shell runs.
+    fn command_name<'a>(&'a self, program: &'a str) -> &'a str {
+        let name = |path: &'a str| path.rsplit('/').next().unwrap_or_default();
+        let is_plain = |word: &&str| {
+            word.len() <= 64 && word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it))
+        };
+        match self.program.as_slice() {
+            [_, flag, script, ..] if flag == "-c" && matches!(name(program), "sh" | "bash") => name(
+                script
+                    .split([' ', ';'])
+                    .next()
+                    .filter(|it| !it.is_empty())
+                    .filter(is_plain)
+                    .unwrap_or(program),
+            ),
+            _ => name(program),
+        }
+    }
+
     fn definition(&self, selector: &HostSelector, program: &str) -> Value {
         let mut hosts = self.hosts.document(selector, Map::new());
         let size = |size: &String| size.parse::<u32>().map_or_else(|_| json!(size), Value::from);
@@ -105,7 +124,7 @@ impl ExecCommand {
             self.label.iter().map(|(name, value)| (name.clone(), json!(value))).collect_tree();
         json!({
             // Arguments may hold credentials, and names appear in notifications.
-            "name": format!("exec-{}", program.rsplit('/').next().unwrap_or_default()),
+            "name": format!("exec-{}", self.command_name(program)),
             "description": "A one-off command of `escapement exec`, which deletes this task when it ends.",
             "trigger": { "type": "manual" },
             "action": { "type": "process", "program": program, "args": self.program.get(1..) },
@@ -285,7 +304,7 @@ mod tests {
         let command = ExecCommand::augment_args(Command::new("exec").no_binary_name(true));
         let command = ExecCommand::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)?;
         let selector = command.hosts.selector().expect("accepted").expect("hosts");
-        let task = command.definition(&selector, "/usr/bin/uptime");
+        let task = command.definition(&selector, &format!("/usr/bin/{}", command.program[0]));
         assert_eq!(validate_task(&task, system::now()), Ok(()));
         Ok(task)
     }
@@ -301,6 +320,13 @@ mod tests {
         assert_eq!(task["delivery"], "at_most_once");
         let task = definition("--on db --wait 1h -- uptime").expect("understood");
         assert_eq!((&task["hosts"]["if_offline"], &task["queue_timeout"]), (&json!("wait"), &json!("1h")));
+    }
+
+    #[test]
+    fn a_shell_command_is_named_after_its_first_program_and_never_after_a_variable() {
+        for (script, name) in [("/bin/df", "exec-df"), ("TOKEN=x", "exec-sh")] {
+            assert_eq!(definition(&format!("--on db -- sh -c {script}")).expect("understood")["name"], name);
+        }
     }
 
     #[test]

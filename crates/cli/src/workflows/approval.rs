@@ -101,8 +101,8 @@ fn parse_digest(text: &str) -> Result<Hash, String> {
 }
 
 impl ApprovalName {
-    /// The last decision on the step or in the run that it selects, or in its task's latest run.
-    async fn last_decision(&self, client: &Client) -> Option<ApprovalDecision> {
+    /// The last decision on the step or in the run that it selects, or in its task's latest run, with the step's execution.
+    async fn last_decision(&self, client: &Client) -> Option<(ApprovalDecision, Value)> {
         let fetch = async |path: [&str; 3]| client.fetch::<Value>(&Request::get(path)).await.ok();
         let id = self.target.to_string().parse::<ExecutionRef>().ok()?.find(client).await.ok()?;
         let mut steps = vec![(String::new(), id.to_string())];
@@ -123,7 +123,7 @@ impl ApprovalName {
             if execution["attempt"] == 0 && execution["result"].is_object() {
                 execution["result"]["execution_id"] = id.into();
                 if let Ok(decision) = serde_json::from_str(&execution["result"].to_string()) {
-                    return Some(decision);
+                    return Some((decision, execution));
                 }
             }
         }
@@ -188,7 +188,9 @@ impl ApprovalCommand {
                     Ok(response) => return screen.response(&response, sheet),
                     Err(failure) => failure,
                 };
-                let Some(decision) = name.last_decision(client).await else { return Err(failure) };
+                let Some((decision, execution)) = name.last_decision(client).await else {
+                    return Err(failure);
+                };
                 match screen.output {
                     Output::Json => {
                         let mut document = json!(decision);
@@ -196,7 +198,7 @@ impl ApprovalCommand {
                         document["id"] = document["execution_id"].clone();
                         screen.line(&document.to_string())
                     }
-                    Output::Table => screen.formatted(&decision_sheet(&decision, screen.zone)),
+                    Output::Table => screen.formatted(&decision_sheet(&decision, &execution, screen.zone)),
                 }
             }
         }
@@ -277,9 +279,15 @@ fn table(approvals: &[Approval], zone: Zone) -> String {
     table.to_string()
 }
 
-fn decision_sheet(decided: &ApprovalDecision, zone: Zone) -> String {
+fn decision_sheet(decided: &ApprovalDecision, execution: &Value, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &decided.execution_id);
+    for (label, field) in [("task", "task_name"), ("run", "run_id"), ("step", "step")] {
+        sheet.line(label, execution[field].as_str().unwrap_or_default());
+    }
+    for (name, value) in execution["parameters"].as_object().into_iter().flatten() {
+        sheet.line("parameter", format!("{name} = {value}"));
+    }
     sheet.line("decision", format!("{} by {}", decided.decision, decided.approver));
     sheet.line("decided", exact_time(&decided.decided_at, zone));
     sheet.line("comment", decided.comment.clone().unwrap_or_default());
@@ -302,7 +310,7 @@ fn sheet(approval: &Approval, zone: Zone) -> String {
     let who =
         role.map_or_else(|| "anyone who may operate the task".into(), |role| format!("the role {role}"));
     sheet.line(
-        "decided by",
+        "approvers",
         format!("{who}{}", if approval.not_requester { ", except requesters" } else { "" }),
     );
     let parameters: BTreeMap<String, &RawValue> =

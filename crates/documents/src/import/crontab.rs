@@ -16,7 +16,7 @@ use serde_json::json;
 use super::crontab_environment::{Comment, Environment, Job, add_jobs};
 use super::crontab_syntax::{
     BLANKS, DecodedLine, Line, UserFields, decode_lines, field_unknown_to_cron, is_time_field, limit_steps,
-    split_input, split_schedule, split_words, suspected_user, user_fields,
+    possible_user, split_input, split_schedule, split_words, suspected_user, user_fields,
 };
 use super::{Conversion, Imported, Location, put};
 
@@ -82,8 +82,17 @@ pub(super) fn read_crontab(
     let detected = has_users.is_none().then(|| user_fields(&table.lines, table.has_system_name));
     let is_system = has_users.unwrap_or(detected != Some(UserFields::No));
     if detected == Some(UserFields::Probably) {
-        let text = "read as a system crontab, because of its header or its path; if the word after each schedule is a user, add \
-                    --system, and if it is a program, --no-system";
+        let example = table.lines.iter().find_map(|line| match Line::parse(&line.text) {
+            Line::Entry(entry) => {
+                Some(format!(", such as `{}` in line {},", possible_user(entry)?.0, line.number))
+            }
+            _ => None,
+        });
+        let text = format!(
+            "read as a system crontab, because of its header or its path; if the word after each schedule{} is a user, add \
+             --system, and if it is a program, --no-system",
+            example.unwrap_or_default()
+        );
         conversion.not_converted(&Location::file(table.source), text);
     } else if is_system && has_users.is_none() && !table.has_system_name {
         let text = "read as a system crontab: each line names a user before its command";

@@ -12,9 +12,35 @@ const SHELL_WORDS: [&str; 21] = [
     "test", "time", "type", "ulimit", "umask", "until", "while",
 ];
 /// Words that often start a command, and are rarely a subcommand, as `sync` is in `rclone sync`.
-const COMMAND_STARTS: [&str; 18] = [
-    ".", "[", "bash", "cd", "command", "curl", "find", "flock", "if", "ionice", "nice", "perl", "php",
-    "python", "python3", "ruby", "sh", "wget",
+const COMMAND_STARTS: [&str; 28] = [
+    ".",
+    "[",
+    "bash",
+    "bundle",
+    "cd",
+    "command",
+    "curl",
+    "docker",
+    "echo",
+    "find",
+    "flock",
+    "if",
+    "ionice",
+    "java",
+    "mysqldump",
+    "nice",
+    "npm",
+    "perl",
+    "pg_dump",
+    "php",
+    "python",
+    "python3",
+    "rsync",
+    "ruby",
+    "run-parts",
+    "sh",
+    "tar",
+    "wget",
 ];
 /// Directories searched for programs that a crontab names without a path.
 const PROGRAMS: [&str; 6] = ["/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin"];
@@ -154,7 +180,7 @@ fn legend(comment: &str) -> Option<bool> {
 }
 
 /// Returns the word after an entry's schedule, if it could be a user name, and the command after it.
-fn possible_user(entry: &str) -> Option<(String, &str)> {
+pub(super) fn possible_user(entry: &str) -> Option<(String, &str)> {
     let (word, command) = split_words(split_schedule(entry)?.1, 1)?;
     let is_name = word.chars().all(|char| char.is_ascii_alphanumeric() || "_-".contains(char));
     (is_name && !command.starts_with(['-', '>', '|', '&'])).then_some((word, command))

@@ -118,7 +118,8 @@ impl<'a> Tracer<'a> {
             .last()
             .and_then(|it| it.error.as_deref()?.lines().next())
             .filter(|_| row.status.is_failure());
-        let failure = error.map(|error| format!("; it failed: {error}")).unwrap_or_default();
+        let lead = |error: &str| if error.starts_with("it failed") { "" } else { "it failed: " };
+        let failure = error.map(|error| format!("; {}{error}", lead(error))).unwrap_or_default();
         Ok(DelayExplanation {
             summary: format!("{label} {start}{deadline}{failure}"),
             start_delay,

@@ -260,7 +260,7 @@ fn report(backtest: &Backtest) -> String {
         .collect();
     let fidelity = backtest.fidelity;
     lines.push(format!(
-        "Without the change, the replay reproduces {} of {} recorded outcomes, and {} with their start within {}. It has {} runs that did not happen.",
+        "Without the change, the replay reproduces {} of {} recorded outcomes, and {} with their start within {}. Runs that only the replay has: {}.",
         fidelity.same_outcome, fidelity.recorded, fidelity.same_start, Span(fidelity.tolerance_ms), fidelity.unrecorded
     ));
     lines.extend(backtest.assumptions.iter().map(|it| format!("assumed: {it}")));
