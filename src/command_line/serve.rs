@@ -15,9 +15,8 @@ use escapement_executor::restore_process_defaults;
 use escapement_raft::IdentityError;
 use escapement_security::WrappedKeysError;
 use escapement_store::EncryptionError;
-use futures::FutureExt as _;
 
-use crate::runtime::{DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
+use crate::runtime::{Demo, DevOptions, RunError, ServerOptions, run_dev_with_config, run_server};
 
 const DEV_EXAMPLES: &str = "Examples:
   escapement dev
@@ -27,7 +26,7 @@ const DEV_EXAMPLES: &str = "Examples:
 
 The first start generates keys in the data directory and writes an admin token to admin.token there. Commands run in the parent directory of ./data find it automatically. Tasks on a development node may call loopback addresses and run any program: never expose such a node.
 
---demo adds example tasks with the label demo=true, and settings whose names begin with demo-. It changes no existing item. Delete ./demo-data to start afresh.
+--demo adds example tasks and two hosts with the label demo=true, and settings whose names begin with demo-. A new data directory also gets a week of simulated history. No existing item is changed. Delete ./demo-data to start afresh.
 
 The file of --config has the sections of a cluster's configuration, such as [email], and is read once at the start. It cannot have [cluster], [[node]] or [tls], nor name a token key or a master key.";
 
@@ -63,7 +62,7 @@ pub struct DevCommand {
 pub(super) struct DevArguments {
     #[command(flatten)]
     node: DevCommand,
-    /// Add harmless example tasks and run them; the data directory defaults to ./demo-data
+    /// Add example tasks, two hosts and a week of history; the data directory defaults to ./demo-data
     #[arg(long)]
     demo: bool,
 }
@@ -87,12 +86,9 @@ impl DevArguments {
     pub(super) fn run(self) -> Result<(), Failure> {
         let node = self.node;
         node.check()?;
-        let on_ready = match self.demo {
-            true => Some(demo::fill(demo::local_address(node.listen)?, node.data.clone()).boxed_local()),
-            false => None,
-        };
+        let demo = self.demo.then(|| demo::local_address(node.listen)).transpose()?.map(Demo::new);
         let options = DevOptions { listen: node.listen, data: node.data };
-        run_dev_with_config(&options, node.config.as_deref(), on_ready).map_err(restart_or_fail)
+        run_dev_with_config(&options, node.config.as_deref(), demo).map_err(restart_or_fail)
     }
 }
 

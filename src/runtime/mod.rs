@@ -8,6 +8,7 @@ mod backups;
 mod builtin_guard;
 mod certificates;
 mod cluster_log;
+mod demo;
 mod disk;
 mod environment;
 mod erasing;
@@ -29,6 +30,7 @@ mod settings;
 mod shards;
 
 pub(crate) use artifacts::restored_artifacts;
+pub(crate) use demo::Demo;
 pub(crate) use keys::data_keys;
 pub use run::{DevOptions, ServerOptions, run_dev, run_server};
 pub(crate) use run::{run_dev_with_config, unused_by_dev};

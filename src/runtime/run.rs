@@ -6,6 +6,7 @@
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ use escapement_store::{
     DiskFiles, SledStorage, StorageOptions, master_key_of, quarantine_storage, remove_residual_data,
 };
 use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executions};
-use futures::future::LocalBoxFuture;
+use futures::FutureExt as _;
 use tokio::runtime::{Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -42,6 +43,7 @@ use super::address_update::announce_address;
 use super::artifacts::{ArtifactUpkeep, open_disk};
 use super::certificates::Certificates;
 use super::cluster_log::log_cluster_changes;
+use super::demo::Demo;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
 use super::host::NodeHost;
@@ -67,9 +69,6 @@ const STORE: &str = "store";
 const REBUILD_INTERVAL_MIN: Duration = Duration::from_secs(600);
 /// The number of HTTP worker threads.
 const HTTP_WORKERS: usize = 2;
-
-/// Work that runs beside a node once it is ready.
-type ReadyTask = LocalBoxFuture<'static, ()>;
 
 /// A node for development.
 #[derive(Clone, Debug)]
@@ -105,23 +104,24 @@ pub fn run_dev(options: &DevOptions) -> Result<(), RunError> {
     run_dev_with_config(options, None, None)
 }
 
-/// As [`run_dev`], with the settings of a configuration file if one is given. `on_ready` is spawned once
-/// the node serves requests, and suggests the next steps in place of the greeting.
+/// As [`run_dev`], with the settings of a configuration file if one is given. A demo suggests the next
+/// steps in place of the greeting.
 ///
 /// # Errors
 /// [`RunError`].
 pub(crate) fn run_dev_with_config(
     options: &DevOptions,
     file: Option<&Path>,
-    on_ready: Option<ReadyTask>,
+    demo: Option<Demo>,
 ) -> Result<(), RunError> {
     let unused = unused_by_dev(options.listen);
-    let config = match file {
+    let mut config = match file {
         Some(file) => {
             Config::dev_with_file(options.listen, unused, &options.data, file, Config::variables())?
         }
         None => Config::dev(options.listen, unused, &options.data, Config::variables())?,
     };
+    config.warnings.extend(demo.as_ref().map(|_| Demo::WARNING.into()));
     std::fs::create_dir_all(&options.data).map_err(system("cannot create the data directory"))?;
     keep_files_private();
     let node = config.node(NodeId(1))?.clone();
@@ -143,14 +143,14 @@ pub(crate) fn run_dev_with_config(
          in {} (tenant acme)",
         token_file.display()
     );
-    if on_ready.is_none() {
+    if demo.is_none() {
         greeting += "\nTry: escapement task list\nGet notified when a task fails: escapement notification \
                      put me --slack URL (or --webhook, --teams)";
     }
     let once = Some(OnceLink { code, token });
     let membership = Membership::Alone;
     let plan = StartupPlan { config, node, directory, keys, vault, membership, greeting, once, source: None };
-    run(plan, on_ready)
+    run(plan, demo)
 }
 
 /// Runs a cluster node until it is signalled to stop.
@@ -208,7 +208,7 @@ struct StartupPlan {
     source: Option<PathBuf>,
 }
 
-fn run(plan: StartupPlan, on_ready: Option<ReadyTask>) -> Result<(), RunError> {
+fn run(plan: StartupPlan, demo: Option<Demo>) -> Result<(), RunError> {
     allocator::configure();
     let listener = escapement_http::listen(plan.node.listen.0).map_err(listen_error(plan.node.listen.0))?;
     start_logging(plan.config.telemetry.log_format, &plan.config.telemetry.level)?;
@@ -226,7 +226,7 @@ fn run(plan: StartupPlan, on_ready: Option<ReadyTask>) -> Result<(), RunError> {
     log_runtime.spawn(watch_zone_data(zone_data, log_runtime.handle().clone()));
     let store = plan.node.data.join(STORE);
     let outcome = actix_web::rt::System::new().block_on(async {
-        let outcome = serve(plan, listener, &log_runtime, on_ready).await;
+        let outcome = serve(plan, listener, &log_runtime, demo).await;
         // After a failed start, an actor that was never polled would start its timers while it is dropped,
         // outside the runtime, and panic.
         tokio::task::yield_now().await;
@@ -275,9 +275,9 @@ async fn serve(
     plan: StartupPlan,
     listener: TcpListener,
     log_runtime: &Runtime,
-    on_ready: Option<ReadyTask>,
+    demo: Option<Demo>,
 ) -> Result<(), RunError> {
-    let stop = stop_signal(plan.source.is_none())?;
+    let mut stop = pin!(stop_signal(plan.source.is_none())?.fuse());
     let StartupPlan { config, node: node_config, directory, keys, vault, membership, greeting, once, source } =
         plan;
     repair_data_key(&node_config.data).map_err(system("cannot use data.key"))?;
@@ -292,6 +292,8 @@ async fn serve(
         peers(&config, &node_config, &tls, &directory, membership, log_runtime).await?;
     let mail = config.load_mail_server()?;
     let (disk, artifacts) = open_disk(&config, &node_config, data_keys.clone(), &vault, &metrics)?;
+    let prelude =
+        demo.as_ref().and_then(|_| Demo::prelude(&config, &node_config.data, disk.artifacts.clone()));
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
     log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
     let credentials = Credentials { keys: &keys, vault, mail };
@@ -316,7 +318,7 @@ async fn serve(
             reloader.clone(),
         ),
     };
-    let started = Node::start_with_lease(dependencies, config.execution.lease).await;
+    let started = Node::start_after(prelude, dependencies, config.execution.lease).await;
     let node =
         started.map_err(|error| damaged(&storage, &node_config.data).unwrap_or_else(|| error.into()))?;
     let repairer =
@@ -338,17 +340,16 @@ async fn serve(
     if let Some(reloader) = reloader {
         reloader.follow(&node, keys, server.control(), certificates, host.settings.clone());
     }
-    if membership == Membership::Alone {
-        wait_for_leader(&node).await;
-    } else {
-        actix_web::rt::spawn(announce_address(node.group.clone(), node_config.id, address_of(&node_config)));
-    }
-    println!("{greeting}");
-    notify_ready();
-    if let Some(task) = on_ready {
-        actix_web::rt::spawn(task);
+    enter_cluster(&node, &node_config, membership).await;
+    // The history of a demo takes seconds, in which the user may have given up.
+    let is_stopping = (&mut stop).now_or_never().is_some();
+    if !is_stopping {
+        println!("{greeting}");
+        notify_ready();
+        demo.into_iter().for_each(|demo| demo.start(&node_config.data));
     }
     let failure = tokio::select! {
+        () = async {}, if is_stopping => None,
         () = stop => None,
         _ = storage.damaged() => None,
         reason = node.failed() => Some(reason),
@@ -537,9 +538,14 @@ fn log_options(config: &Config) -> Options {
     }
 }
 
-async fn wait_for_leader(node: &Node) {
-    let mut leadership = escapement_actors::ports::Log::leadership(&*node.log);
-    let _ = leadership.wait_for(|now| now.leader.is_some()).await;
+/// A single node waits until it leads. A member of a cluster announces its address.
+async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership) {
+    if membership == Membership::Alone {
+        let mut leadership = escapement_actors::ports::Log::leadership(&*node.log);
+        let _ = leadership.wait_for(|now| now.leader.is_some()).await;
+    } else {
+        actix_web::rt::spawn(announce_address(node.group.clone(), config.id, address_of(config)));
+    }
 }
 
 /// Samples the gauges once per second.

@@ -8,6 +8,9 @@ import { join } from "node:path";
 import { withDemo } from "./demo.mjs";
 
 const PAGE_BYTES_MAX = 100_000;
+// The history has thousands of executions, so the crawl takes only a few from each page.
+const EXECUTIONS_PER_PAGE_MAX = 3;
+const EXECUTIONS_MAX = 100;
 const RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"];
 const VIEWS = [{ colorScheme: "light", width: 1280 }, { colorScheme: "dark", width: 390 }];
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
@@ -19,10 +22,11 @@ function kindOf(path, html) {
   return `${kind.slice(1).replaceAll("/", "-") || "home"}${html.match(/class="(graph|steps)"/)?.[1].replace(/^/, "-") ?? ""}`;
 }
 
-/** Requests every linked path once, and returns one path of each kind. */
+/** Requests the linked paths once, and returns one path of each kind. */
 async function crawl(page, problems) {
   const paths = new Map([["/", "/"]]);
   const kinds = new Map();
+  const executions = new Set();
   for (const path of paths.values()) {
     const response = await page.request.get(path);
     if (!response.ok()) problems.push(`${path}: status ${response.status()}`);
@@ -30,8 +34,12 @@ async function crawl(page, problems) {
     const html = await response.text();
     if (Buffer.byteLength(html) > PAGE_BYTES_MAX) problems.push(`${path}: ${Buffer.byteLength(html)} bytes`);
     if (!kinds.has(kindOf(path, html))) kinds.set(kindOf(path, html), path);
+    const limit = Math.min(executions.size + EXECUTIONS_PER_PAGE_MAX, EXECUTIONS_MAX);
     for (const [, target] of html.replace(/&(amp|#38);/g, "&").matchAll(/<a [^>]*href="(\/(?!docs)[^"#]*)/g)) {
       const [withoutQuery] = target.split("?");
+      const execution = withoutQuery.match(/^\/(?:executions|runs)\/([0-9a-f-]{36})/)?.[1];
+      if (execution && executions.size < limit) executions.add(execution);
+      if (execution && !executions.has(execution)) continue;
       if (!paths.has(withoutQuery)) paths.set(withoutQuery, target);
     }
   }

@@ -14,10 +14,15 @@ fn restart_with_demo(development: &mut Development, added: usize) -> Api {
         command.arg("--demo");
         command
     });
+    await_demo(development, added)
+}
+
+#[track_caller]
+fn await_demo(development: &Development, added: usize) -> Api {
     let ready = format!("The demo is ready (tasks added: {added})");
     until(&ready, || {
         let printed = development.node.printed();
-        assert!(!printed.contains("the demo is incomplete"), "{printed}");
+        assert!(!printed.contains("is incomplete") && !printed.contains("has no history"), "{printed}");
         printed.contains(&ready)
     });
     development.api()
@@ -37,7 +42,7 @@ fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
     let own = api.create(&noop("backup-database", &manual()));
     api.send("PUT", "/api/pools/demo-database", &[], Some(r#"{"capacity": 7}"#));
 
-    let api = restart_with_demo(&mut development, 12);
+    let api = restart_with_demo(&mut development, 14);
     let id = |name: &str| text(&task_named(&api, name), "id");
     assert_eq!(task_named(&api, "backup-database")["action"], own["action"]);
     assert!(executions(&api, &text(&own, "id")).is_empty());
@@ -56,6 +61,7 @@ fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
         ("remind-unpaid-order", "succeeded"),
         ("offsite-backup", "succeeded"),
         ("open-ticket", "succeeded"),
+        ("patch-hosts", "failed"),
     ] {
         await_count(&api, &id(name), status, 1);
     }
@@ -80,4 +86,33 @@ fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
     await_count(&api, &text(&task_named(&api, "verify-backup"), "id"), "succeeded", 1);
     assert_eq!(task_named(&api, "release-shop")["version"], 1);
     assert_eq!(executions(&api, &release).len(), 1);
+}
+
+#[test]
+fn a_new_directory_gets_a_week_of_history() {
+    let mut development = Development::start_as(|mut command| {
+        command.arg("--demo");
+        command
+    });
+    let api = await_demo(&development, 16);
+    let printed = |arguments: &[&str]| run_cli(&api, arguments, None).expect(0).out;
+    let id = |name: &str| text(&task_named(&api, name), "id");
+
+    let reports = await_count(&api, &id("sales-report"), "succeeded", 6);
+    let late = text(&reports[1], "id");
+    let why = printed(&["why", &late]);
+    assert!(why.contains("demo-database") && why.contains("rebuild-search-index"), "{why}");
+    let log = printed(&["logs", &late]);
+    assert!(log.contains("demo history") && log.contains("1204 orders"), "{log}");
+
+    let changes = printed(&["changes"]);
+    assert!(changes.contains("import-orders") && changes.contains("demo"), "{changes}");
+    let flaky = format!("/api/scheduled-tasks/{}/tests/flaky", id("checkout-tests"));
+    until("several nights are flaky", || api.get(&flaky)["items"][0]["flaky"].as_u64() > Some(3));
+    let rollout = await_count(&api, &id("patch-hosts"), "failed", 1);
+    assert!(text(&rollout[0], "error").contains("1 of 2 hosts: demo-web-2"), "{rollout:?}");
+    printed(&["audit", "verify"]);
+
+    let api = restart_with_demo(&mut development, 0);
+    assert!(items(&api.get("/api/agents")).iter().all(|agent| agent["online"] == true));
 }

@@ -32,6 +32,8 @@ const RETRY_DELAY: Span = Span::seconds(1);
 pub struct VirtualLeader {
     /// The new records. The caller drains them.
     pub records: Vec<Record>,
+    /// The applied commands, if the caller has set it to `Some`.
+    pub journal: Option<Vec<Command>>,
     replica: Replica,
     now: Timestamp,
     index: u64,
@@ -57,6 +59,7 @@ impl VirtualLeader {
         let (timers, timetables) = (Timers::new(now), Timetables::default());
         Self {
             records: Vec::new(),
+            journal: None,
             replica,
             now,
             index: 0,
@@ -89,6 +92,9 @@ impl VirtualLeader {
         let response = self.replica.apply(self.index, &command, &mut records);
         self.upkeep.follow(&mut self.timers, &records, &self.replica);
         self.records.append(&mut records);
+        if let Some(journal) = &mut self.journal {
+            journal.push(command);
+        }
         response.outcome
     }
 

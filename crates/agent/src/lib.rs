@@ -34,7 +34,7 @@ pub use ledger::DiskLedger;
 #[doc(hidden)]
 pub use options::{RunOptions, check_file};
 #[doc(hidden)]
-pub use run::run;
+pub use run::{run, run_on_thread};
 #[doc(hidden)]
 pub use settings::HostSettings;
 #[doc(hidden)]

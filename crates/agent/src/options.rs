@@ -171,6 +171,17 @@ pub fn check_file(path: &Path) -> Option<Result<String, Failure>> {
 }
 
 impl RunOptions {
+    /// The options of an agent that runs only shell commands.
+    pub(crate) fn for_shell(name: &str, data: PathBuf, join: Option<String>) -> Self {
+        Self {
+            name: Some(name.into()),
+            data: Some(data),
+            join,
+            allow: vec!["/bin/sh".into()],
+            ..Self::default()
+        }
+    }
+
     /// `variables` is the environment.
     pub(crate) fn resolve(
         self,

@@ -1,7 +1,8 @@
 //! `escapement agent run`: assembles an agent, and runs it on one thread until it is signalled to stop.
 
 use std::fs::{File, TryLockError};
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,23 @@ pub fn run(options: RunOptions, connection: &ConnectionOptions) -> Result<(), Fa
     let config = options.resolve(connection, &variables.collect::<Vec<_>>())?;
     allocator::configure();
     start_logging(LogFormat::Human, "info").map_err(|error| Failure::caused_by(&error))?;
+    run_configured(config)
+}
+
+/// Runs an agent for shell commands inside the process of the node at `address`, as the demo does. A failure is logged.
+pub fn run_on_thread(address: SocketAddr, name: &str, data: PathBuf, join: Option<String>) {
+    let connection = ConnectionOptions { address: Some(address.to_string()), ..ConnectionOptions::default() };
+    let config = RunOptions::for_shell(name, data, join).resolve(&connection, &[]);
+    let span = tracing::error_span!("agent", name);
+    std::thread::spawn(move || {
+        let _entered = span.enter();
+        if let Err(error) = config.and_then(run_configured) {
+            tracing::warn!(%error, "the agent has stopped");
+        }
+    });
+}
+
+fn run_configured(config: AgentConfig) -> Result<(), Failure> {
     let _lock = lock(&config.data, !config.users.is_empty())?;
     take_all_descriptors();
     let runtime = escapement_client::runtime()?;

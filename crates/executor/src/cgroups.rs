@@ -19,8 +19,13 @@ const MEMORY: &str = "memory";
 pub(crate) struct Cgroups(PathBuf);
 
 impl Cgroups {
-    /// Takes over this process's cgroup, if it was delegated.
+    /// Takes over this process's cgroup, if it was delegated. That moves the process, so it is done once.
     pub(crate) fn take_over() -> Option<Self> {
+        static TAKEN: std::sync::OnceLock<Option<Cgroups>> = std::sync::OnceLock::new();
+        TAKEN.get_or_init(Self::adopt_own).clone()
+    }
+
+    fn adopt_own() -> Option<Self> {
         let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
         let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
         let own = own_group(&mounts, &groups)?;

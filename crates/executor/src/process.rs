@@ -144,7 +144,7 @@ impl ProcessExecutor {
     }
 
     /// Lets programs keep artifacts and read those of earlier steps. Only the first call has an effect.
-    pub(crate) fn use_exchange(&self, exchange: Arc<dyn ArtifactExchange>) {
+    pub fn use_exchange(&self, exchange: Arc<dyn ArtifactExchange>) {
         self.0.exchange.get_or_init(|| exchange);
     }
 

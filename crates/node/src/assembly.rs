@@ -44,6 +44,7 @@ use super::log::{GroupLog, follow_leadership};
 use super::membership::NodeCluster;
 use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
+use super::prelude::{self, Prelude};
 use super::recovery::WorkerGate;
 use super::removal::Removal;
 use super::removed_hosts::remove_hosts_of_former_members;
@@ -210,6 +211,19 @@ impl Node {
         dependencies: NodeDependencies,
         lease: Duration,
     ) -> Result<Self, AssemblyError> {
+        Self::start_after(None, dependencies, lease).await
+    }
+
+    /// As [`Node::start_with_lease`]. A node without a log first gets the past that `prelude` makes.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    #[boxed(?Send)]
+    pub async fn start_after(
+        prelude: Option<Prelude>,
+        dependencies: NodeDependencies,
+        lease: Duration,
+    ) -> Result<Self, AssemblyError> {
         let NodeDependencies {
             node,
             machine,
@@ -237,6 +251,13 @@ impl Node {
         let group = spawner.start(starting).await.map_err(|_| AssemblyError::Runtime)??;
         if has_quarantine {
             check_ends(&group, &machine, &projections).await?;
+        }
+        if let Some(prelude) = prelude
+            && group.pristine().await
+            && let Some(past) = prelude(Arc::new(OutputCapture(projections.output().clone()))).await
+            && let Err(error) = prelude::commit(past, &machine, &group, &*transport, &formation).await
+        {
+            tracing::error!(error, "the node's history is incomplete");
         }
         projections.fetch_from(Arc::new(PeerHistory::new(node, group.clone(), transport.clone())));
         let (leadership_sender, leadership) = watch::channel(Leadership::default());

@@ -23,6 +23,7 @@ mod notifier;
 mod outputs;
 mod peer;
 mod peer_rpc;
+pub mod prelude;
 pub mod recovery;
 mod removal;
 mod removed_hosts;

@@ -1,7 +1,8 @@
 # The items of `escapement dev --demo`, in the format of `escapement apply`. Predecessors come first.
 #
 # Scripts use only shell builtins and `sleep`, and write only to their attempt's temporary directory. Settings
-# have no labels, so their names mark them, and they cover only the demo's tasks.
+# have no labels, so their names mark them, and they cover only the demo's tasks. `src/runtime/demo/history.rs`
+# has the earlier values of some variables, with which their tasks succeeded.
 
 calendars:
 - name: demo-holidays
@@ -31,12 +32,13 @@ tasks:
 - name: check-storefront
   description: "Demo: a frequent check that succeeds."
   labels: {demo: "true", team: ops}
-  trigger: {type: interval, every: 30s}
+  trigger: {type: interval, every: 10m}
   keep_executions: 7d
   action:
     type: process
     shell: |
       for page in / /search /cart /checkout; do echo "GET $page: 200 OK"; done
+      sleep 1
 
 - name: backup-database
   description: "Demo: holds a share of a pool, and starts verify-backup when it succeeds."
@@ -64,13 +66,15 @@ tasks:
       echo "all checksums match"
 
 - name: import-orders
-  description: "Demo: always fails, with the error at the end of a long log."
+  description: "Demo: fails since its last change, with the error at the end of a long log."
   labels: {demo: "true", team: data}
   trigger: {type: cron, expression: "15 * * * *"}
   keep_executions: 7d
   action:
     type: process
+    env: {ORDERS: all}
     shell: |
+      if [ "$ORDERS" = new ]; then sleep 1; echo "imported the orders of the last hour"; exit; fi
       row=1
       while [ "$row" -le 5000 ]; do
         case $row in
@@ -91,28 +95,31 @@ tasks:
   retry: {max_attempts: 3, initial_delay: 1s}
   action:
     type: process
+    env: {MAIL_USER: billing}
     shell: |
       echo "rendered 128 invoices"
-      echo "error: the mail server rejected the password (535)" >&2
+      if [ "$MAIL_USER" = invoices ]; then sleep 3; echo "sent 128 invoices"; exit; fi
+      echo "error: the mail server rejected the password of $MAIL_USER (535)" >&2
       exit 77
 
 - name: sync-exchange-rates
   description: "Demo: fails once, and succeeds when it is retried."
   labels: {demo: "true", team: billing}
-  trigger: {type: interval, every: 5m}
+  trigger: {type: interval, every: 30m}
   retry: {max_attempts: 3, initial_delay: 2s}
   action:
     type: process
+    env: {PLAN: free}
     shell: |
       echo "fetching exchange rates"
-      if [ "$ESCAPEMENT_ATTEMPT" -eq 1 ]; then echo "error: 429 Too Many Requests" >&2; exit 75; fi
+      if [ "$PLAN $ESCAPEMENT_ATTEMPT" = "free 1" ]; then echo "error: 429 Too Many Requests" >&2; exit 75; fi
       echo "updated 31 currencies"
 
 - name: rebuild-search-index
   description: "Demo: runs for almost ten minutes, with live output."
   labels: {demo: "true", team: data}
   kind: maintenance
-  trigger: {type: interval, every: 10m}
+  trigger: {type: cron, expression: "0 * * * *"}
   overlap: queue_one
   timeout: 20m
   resources: {demo-database: 1}
@@ -120,11 +127,38 @@ tasks:
     type: process
     shell: |
       batch=1
-      while [ "$batch" -le 290 ]; do
-        echo "batch $batch of 290: $((batch * 500)) products indexed"
+      while [ "$batch" -le 145 ]; do
+        echo "batch $batch of 145: $((batch * 1000)) products indexed"
         batch=$((batch + 1))
-        sleep 2
+        sleep 4
       done
+
+- name: sales-report
+  description: "Demo: starts late, because it needs the whole pool. Try `escapement why sales-report`."
+  labels: {demo: "true", team: data}
+  trigger: {type: cron, expression: "5 6 * * *"}
+  overlap: queue_one
+  resources: {demo-database: 3}
+  action:
+    type: process
+    shell: |
+      sleep 8
+      echo "1204 orders in 14 countries"
+
+- name: patch-hosts
+  description: "Demo: a rollout that fails on the second host."
+  labels: {demo: "true", team: ops}
+  kind: maintenance
+  trigger: {type: manual}
+  hosts: {match: {demo: "true"}, run: each, batch: [1], stop_after_failures: 1}
+  action:
+    type: process
+    env: {HOST: "{{matrix.host}}"}
+    shell: |
+      echo "downloading nginx"
+      sleep 1
+      if [ "$HOST" = demo-web-2 ]; then echo "error: no space left on device" >&2; exit 1; fi
+      echo "upgraded nginx on $HOST"
 
 - name: transcode-videos
   description: "Demo: waits in a queue that no worker serves."
@@ -179,34 +213,42 @@ tasks:
           printf 'deployed %s\n' "$release"
 
 - name: checkout-tests
-  description: "Demo: writes a JUnit report. One test is flaky and passes in the second attempt."
+  description: "Demo: a nightly campaign with JUnit reports. One test is flaky in Firefox, and passes in the second attempt."
   labels: {demo: "true", team: qa}
   kind: test_execution
-  trigger: {type: interval, every: 15m}
-  retry: {max_attempts: 2, initial_delay: 1s}
-  action:
-    type: process
-    junit: report.xml
-    shell: |
-      record() {
-        echo "checkout::$1 $2"
-        echo "<testcase classname='checkout' name='$1' time='$3'>$4</testcase>" >> report.xml
-      }
-      echo "<testsuite name='checkout'>" > report.xml
-      record adds_to_cart passed 0.08
-      record applies_voucher passed 0.12
-      record calculates_tax passed 0.03
-      record pays_by_invoice passed 0.21
-      record ships_abroad skipped 0 "<skipped/>"
-      status=0
-      if [ "$ESCAPEMENT_ATTEMPT" -eq 1 ]; then
-        record pays_by_card FAILED 0.5 "<failure message='the payment form did not load within 500 ms'/>"
-        status=1
-      else
-        record pays_by_card passed 0.34
-      fi
-      echo "</testsuite>" >> report.xml
-      exit "$status"
+  trigger: {type: cron, expression: "0 3 * * *", timezone: Europe/Berlin}
+  steps:
+    prepare:
+      action: {type: process, shell: sleep 1; echo "loaded the test data"}
+    test:
+      needs: [prepare]
+      matrix: {browser: [chromium, firefox]}
+      retry: {max_attempts: 2, initial_delay: 1s}
+      action:
+        type: process
+        env: {BROWSER_NAME: "{{matrix.browser}}", FORM_TIMEOUT: "500"}
+        junit: report.xml
+        shell: |
+          record() {
+            echo "checkout::$1 $2"
+            echo "<testcase classname='checkout' name='$1' time='$3'>$4</testcase>" >> report.xml
+          }
+          echo "<testsuite name='checkout'>" > report.xml
+          record adds_to_cart passed 0.08
+          record applies_voucher passed 0.12
+          record calculates_tax passed 0.03
+          record pays_by_invoice passed 0.21
+          record ships_abroad skipped 0 "<skipped/>"
+          sleep 1
+          status=0
+          if [ "$BROWSER_NAME $FORM_TIMEOUT $ESCAPEMENT_ATTEMPT" = "firefox 500 1" ]; then
+            record pays_by_card FAILED 0.5 "<failure message='the payment form did not load within 500 ms'/>"
+            status=1
+          else
+            record pays_by_card passed 0.34
+          fi
+          echo "</testsuite>" >> report.xml
+          exit "$status"
 
 - name: remind-unpaid-order
   description: "Demo: runs once for each of its timers."
