@@ -79,6 +79,8 @@ fn the_demo_runs_its_examples_once_and_changes_no_existing_item() {
     let release = id("release-shop");
     run_cli(&api, &["approve", "release-shop", "--yes"], None).expect(0);
     await_count(&api, &release, "succeeded", 1);
+    let decided = run_cli(&api, &["approval", "show", "release-shop"], None).expect(0).out;
+    assert!(decided.contains("2.4.0"), "{decided}");
 
     // The chain was left out because of the user's task, and is all that the next start adds.
     api.send("DELETE", &format!("/api/scheduled-tasks/{}", text(&own, "id")), &[], None);

@@ -123,6 +123,9 @@ impl ApprovalName {
             if execution["attempt"] == 0 && execution["result"].is_object() {
                 execution["result"]["execution_id"] = id.into();
                 if let Ok(decision) = serde_json::from_str(&execution["result"].to_string()) {
+                    let run =
+                        fetch(["api", "executions", execution["run_id"].as_str().unwrap_or_default()]).await;
+                    execution["parameters"] = run.map(|mut run| run["parameters"].take()).unwrap_or_default();
                     return Some((decision, execution));
                 }
             }
