@@ -53,12 +53,15 @@ pub fn run_on_thread(address: SocketAddr, name: &str, data: PathBuf, join: Optio
     let connection = ConnectionOptions { address: Some(address.to_string()), ..ConnectionOptions::default() };
     let config = RunOptions::for_shell(name, data, join).resolve(&connection, &[]);
     let span = tracing::error_span!("agent", name);
-    std::thread::spawn(move || {
+    let spawned = std::thread::Builder::new().spawn(move || {
         let _entered = span.enter();
         if let Err(error) = config.and_then(run_configured) {
             tracing::warn!(%error, "the agent has stopped");
         }
     });
+    if let Err(error) = spawned {
+        tracing::warn!(%error, name, "cannot start the thread of an agent");
+    }
 }
 
 fn run_configured(config: AgentConfig) -> Result<(), Failure> {
