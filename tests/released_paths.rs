@@ -28,3 +28,11 @@ mod release_81cc90e {
 
     include!("released/81cc90e/rust_api.in");
 }
+
+/// Release 0.3.0.
+#[allow(warnings, clippy::all, reason = "generated code that uses deprecated items")]
+mod release_0_3_0 {
+    use super::{any, is, output, send_output};
+
+    include!("released/0.3.0/rust_api.in");
+}

@@ -31,7 +31,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 API, PEER = (21970, 21971, 21972), (21980, 21981, 21982)
 # Stored notification channels point here.
 HOOK = 21979
-KEEP = {f"ESCAPEMENT__EXECUTION__KEEP_{what}": "3000d" for what in ("OUTPUT", "EXECUTIONS")}
+KEEP = {f"ESCAPEMENT__EXECUTION__KEEP_{what}": "3000d" for what in ("OUTPUT", "EXECUTIONS", "ARTIFACTS")}
 CLUSTER = """[cluster]
 name = "released"
 [raft]
@@ -216,6 +216,26 @@ def fill_credentials(api: Api) -> dict[str, str]:
     }
 
 
+def fill_workflows(api: Api) -> None:
+    """Stores a hook, a timer, and a run with parameters, a matrix, test results, an artifact, an approval and a `finally` step."""
+    api.ask("PUT", "/api/hooks/git", {"verify": "none", "event": "push"})
+    reminder = api.ask("POST", "/api/scheduled-tasks/", {"name": "reminder", "trigger": {"type": "timer"}, "action": NOOP})["id"]
+    api.ask("PUT", f"/api/scheduled-tasks/{reminder}/timers/order-7", {"in": "3000d"})
+    script = "echo ü > notes.txt; echo \"<testsuite><testcase name='pays'/></testsuite>\" > report.xml"
+    test = {"type": "process", "shell": script, "junit": "report.xml", "artifacts": ["notes.txt"]}
+    release = api.ask("POST", "/api/scheduled-tasks/", {
+        "name": "release", "trigger": {"type": "manual"}, "parameters": {"version": {"type": "string", "default": "1"}},
+        "steps": {"test": {"matrix": {"os": ["a", "b"]}, "action": test}, "gate": {"needs": ["test"], "approval": {}}},
+        "finally": {"clean": {"action": NOOP}}})["id"]
+    api.ask("POST", f"/api/scheduled-tasks/{release}/run", {"parameters": {"version": "2"}})
+    deadline = time.monotonic() + 60
+    while not (waiting := api.all("/api/approvals")):
+        if time.monotonic() > deadline:
+            raise SystemExit("the run does not reach its approval")
+        time.sleep(0.1)
+    api.ask("POST", f"/api/executions/{waiting[0]['id']}/approve", {"comment": "fine"})
+
+
 def ping_path(api: Api, task: str) -> str:
     return urllib.parse.urlsplit(api.ask("GET", f"/api/scheduled-tasks/{task}/ping")["url"]).path
 
@@ -286,6 +306,14 @@ def answers(api):
         told[kind] = {one["name"]: one for one in api.ask("GET", f"/api/{kind}/")["items"]}
     for kind in ("secrets", "notifications", "alerts", "api-keys", "quotas"):
         told[kind] = {one.get("name") or one["tenant"]: one for one in api.ask("GET", f"/api/{kind}")["items"]}
+    told["hooks"] = {one["name"]: {**one, "url": urllib.parse.urlsplit(one["url"]).path} for one in api.all("/api/hooks")}
+    for task in told["task"].copy().values():
+        path = f"/api/scheduled-tasks/{task['id']}"
+        if task["name"] == "reminder":
+            told["timers"] = {one["key"]: one for one in api.all(f"{path}/timers")}
+        if task["name"] == "release":
+            run = next(one["id"] for one in executions if one["task_id"] == task["id"] and one["is_workflow"])
+            told["run"] = {part: api.ask("GET", f"/api/executions/{run}/{part}") for part in ("tests", "artifacts")}
     for quota in told["quotas"].values():
         # It grows with every read of the audit log.
         quota["used"].pop("stored_bytes", None)
@@ -314,6 +342,7 @@ def record(binary, release, hooks):
             (nodes.place / FAKE_KEYS).touch()
             api = start(nodes)
             credentials = fill_credentials(api)
+            fill_workflows(api)
             fill(api, 40 if kind == "one-node" else 500)
             deadline = time.monotonic() + 60
             while "/hook" not in hooks:

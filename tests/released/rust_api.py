@@ -25,6 +25,8 @@ Key = tuple[str, ...]  # The kind of an item, then the path of its definition, w
 ROOT = Path(__file__).resolve().parents[2]
 MANIFEST = tomllib.loads((ROOT / "Cargo.toml").read_text())
 CRATES = ["escapement", *(name for name in MANIFEST["dependencies"] if name.startswith("escapement-"))]
+# The test cannot name these crates, but others re-export some of their items.
+INNER_CRATES = ["escapement-api", "escapement-dashboard"]
 NAMEABLE = {"std", *(name.replace("-", "_") for name in MANIFEST["dependencies"] | MANIFEST["dev-dependencies"])}
 FEATURES = {"oidc", "s3", "otlp"}
 # Rustdoc gives the module that defines a foreign item. The first match rewrites it to a module that exports the item.
@@ -43,7 +45,9 @@ EXPORTS = {
 # Unstable traits, and traits that programs do not rely on.
 IGNORED_TRAITS = {"Drop", "Freeze", "RefUnwindSafe", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin", "UnwindSafe"}
 # Async functions whose futures are not `Send`, which rustdoc does not report.
-NOT_SEND = re.compile(r"backup::restore(_shard)?$|^Node(_\d+)?::start(_with_lease)?$")
+NOT_SEND = re.compile(r"backup::restore(_shard|_with)?$|demo::fill$|^Node(_\d+)?::start(_with_lease|_after)?$")
+# Lines that cannot compile: one conflicts with a blanket implementation, and one lacks an implied lifetime bound.
+OMITTED = re.compile(r"impl<This> CollectTree for |-> impl From<Option<&'a T>>")
 KEYWORD = re.compile(r"^(as|do|for|if|in|match|ref|type|use|where)$")
 INFERRED = re.compile(r"(?<![\w'])_\b")
 
@@ -63,7 +67,8 @@ def angled(parts: list[str]) -> str:
 
 class Recording:
     def __init__(self, directory: Path) -> None:
-        self.crates = [json.loads((directory / f"{name.replace('-', '_')}.json").read_text()) for name in CRATES]
+        files = [directory / f"{name.replace('-', '_')}.json" for name in CRATES + INNER_CRATES]
+        self.crates = [json.loads(file.read_text()) for file in files]
         self.definitions: dict[Key, tuple[Json, Json]] = {}
         for crate in self.crates:
             self.crate = crate  # Item ids are local to a crate.
@@ -72,7 +77,7 @@ class Recording:
                     self.definitions[self.key(number)] = crate, crate["index"][number]
         self.paths: dict[Key, dict[str, set[str]]] = defaultdict(dict)  # Public paths, and the features of each.
         self.bare: list[str] = []  # Only the paths of macros, re-exported variants and empty modules are checked.
-        for crate in self.crates:
+        for crate in self.crates[: len(CRATES)]:
             root = crate["index"][str(crate["root"])]
             self.walk(crate, root, root["name"], set())
         self.names: dict[str, str] = {}  # The short name of each imported path.
@@ -213,6 +218,8 @@ class Recording:
         return angled(declared), f" where {', '.join(clauses)}" if clauses else ""
 
     def emit(self, line: str, needs: set[str]) -> None:
+        if OMITTED.search(line):
+            return
         if not needs - FEATURES:
             gates = "".join(f'#[cfg(feature = "{feature}")] ' for feature in sorted(self.needs | needs))
             self.lines.append(gates + line.replace("fn #", f"fn f{len(self.lines)}").replace(" -> () ", " "))
@@ -396,7 +403,8 @@ class Recording:
 def document(target: str) -> Path:
     flags = "-Z unstable-options --output-format json --document-hidden-items"
     command = ["cargo", "doc", "--lib", "--no-deps", "--locked", "--target-dir", target]
-    command += [f"--package={name}" for name in CRATES] + [f"--features=escapement/{name}" for name in FEATURES]
+    command += [f"--package={name}" for name in CRATES + INNER_CRATES]
+    command += [f"--features=escapement/{name}" for name in FEATURES]
     subprocess.run(command, cwd=ROOT, env=os.environ | {"RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": flags}, check=True)
     return Path(target, "doc")
 
