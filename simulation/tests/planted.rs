@@ -391,7 +391,7 @@ fn a_clone_that_is_served_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_accepted_attempt_that_is_sent_again_is_found() {
-    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 16, &["accepted"]);
+    check_found(Plant::Program(Bug::ResentAttempt), Profile::Agents, 18, &["accepted"]);
 }
 
 #[test]
