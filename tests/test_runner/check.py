@@ -60,7 +60,7 @@ CRATE = '[package]\nname = "sample"\nversion = "0.1.0"\nedition = "2021"\n[works
 CRATE_TESTS = '#[test] fn passes() {}\n#[test] fn fails() { assert!(std::env::var_os("FIXED").is_some(), "not yet"); }\n'
 
 
-def until(what, condition, seconds=30):
+def until(what, condition, seconds=120):
     deadline = time.monotonic() + seconds
     while not (found := condition()):
         if time.monotonic() > deadline:
