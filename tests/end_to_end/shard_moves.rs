@@ -328,6 +328,8 @@ fn an_open_or_held_execution_whose_events_were_pruned_survives_a_crash_and_preve
     let old = run(&east, &east.create_id(&queued("old", "suites")));
     prune_events(&east);
     shards.east.kill(1);
+    // A move that starts while events are being pruned is called off.
+    shards.east.set_variables(&[]);
     shards.launch();
     assert_eq!(execution(&east, &old)["status"], "queued");
     cli(&east, "tenant move acme --to west", 1, &format!("execution {old} is open"));
