@@ -2,7 +2,7 @@
 
 use chrono_tz::TZ_VARIANTS;
 use escapement_documents::tasks::{self, ProgramsOffered, Purpose, ValidatedTask, ValidationContext};
-use escapement_domain::limits::{INPUTS_MAX, POINTER_BYTES_MAX};
+use escapement_domain::limits::{INPUTS_MAX, POINTER_BYTES_MAX, WORKFLOW_STEPS_MAX};
 use escapement_domain::schedule::EXPRESSION_BYTES_MAX;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
@@ -35,6 +35,19 @@ pub(super) fn check_task(text: &str) -> Result<ValidatedTask, Vec<ValidationErro
 fn event_task(program_fields: &str, task_fields: &str) -> String {
     let action = format!(r#"{{"type":"process","program":"/bin/true",{program_fields}}}"#);
     format!(r#"{{"name":"a","trigger":{{"type":"event","name":"a"}},"action":{action},{task_fields}}}"#)
+}
+
+#[test]
+fn a_large_workflow_with_the_most_steps() {
+    let input = |generator: &mut Generator| {
+        let step = |number| {
+            let action = json!({ "type": "queue", "queue": "q", "payload": generator.word(500) });
+            (format!("s{number}"), json!({ "action": action }))
+        };
+        let steps: serde_json::Map<_, _> = (0..WORKFLOW_STEPS_MAX).map(step).collect();
+        json!({ "name": "a", "trigger": { "type": "manual" }, "steps": steps }).to_string()
+    };
+    check(Budget::new(200, 32), input, |text| assert!(check_task(text).is_ok()));
 }
 
 #[test]

@@ -19,7 +19,8 @@ use utoipa::ToSchema;
 
 use super::enums::{IfOffline, RunOn};
 use super::names::{NAMES_ALLOWED, is_name};
-use super::{ProgramsOffered, ValidationContext, labels, step_pointer};
+use super::steps::placed_steps;
+use super::{ProgramsOffered, ValidationContext, labels};
 
 /// The shortest `lost_after`. Anything shorter would expire during an ordinary election.
 pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
@@ -184,13 +185,8 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         );
         errors.add(format!("{}/hosts/names", task.pointer), detail);
     }
-    for step in steps {
-        check_step(
-            step,
-            definition,
-            &format!("{}{}", task.pointer, step_pointer(task.node, &step.name)),
-            errors,
-        );
+    for (place, step) in placed_steps(task, steps) {
+        check_step(step, definition, &place, errors);
     }
 }
 

@@ -18,7 +18,8 @@ use utoipa::ToSchema;
 
 use super::hosts::HOST_AXIS;
 use super::parameter_references::{ReferenceScope, check_references};
-use super::{TaskNames, predecessors, step_order, step_pointer};
+use super::steps::placed_steps;
+use super::{TaskNames, predecessors, step_order};
 
 const NAME_BYTES_MAX: usize = 64;
 const SCHEMA_BYTES_MAX: usize = 16 * 1024;
@@ -162,14 +163,13 @@ pub(super) fn check(
         return;
     }
     let ancestors = step_order::ancestors(steps);
-    for step in steps {
+    for (place, step) in placed_steps(task, steps) {
         let host = definition.hosts_of(step).filter(|hosts| hosts.is_each()).map(|_| HOST_AXIS);
         let scope = ReferenceScope {
             parameters,
             axes: step.matrix.keys().map(String::as_str).chain(host).collect(),
             ancestors: ancestors[step.name.as_str()].iter().copied().collect(),
         };
-        let place = format!("{}{}", task.pointer, step_pointer(task.node, &step.name));
         if let Some(action) = step.action() {
             check_references(action, &scope, &format!("{place}/action"), errors);
         }

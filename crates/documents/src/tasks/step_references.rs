@@ -15,7 +15,7 @@ use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Axis, Step};
 use escapement_formats::json::{Field, ValidationErrors, escaped, shown, suggestion};
 
-use super::steps::step_pointer;
+use super::steps::placed_steps;
 use super::{TaskNames, http_call, predecessors, step_order};
 
 /// The statuses that an ancestor can have when a step is decided.
@@ -44,8 +44,7 @@ pub(super) fn check(
     }
     let ancestors = step_order::ancestors(steps);
     let mut conditions = Vec::with_capacity(steps.len());
-    for step in steps {
-        let place = format!("{}{}", task.pointer, step_pointer(task.node, &step.name));
+    for (place, step) in placed_steps(task, steps) {
         let scope = StepScope {
             parameters: &definition.parameters,
             trigger: &definition.trigger,

@@ -162,6 +162,23 @@ pub fn step_pointer(task: Node<'_>, name: &str) -> String {
     format!("{}/{name}", if is_last { "/finally" } else { steps_pointer(task) })
 }
 
+/// The steps of a task, each with its JSON Pointer. Unlike [`step_pointer`], it parses the document once for all.
+pub(super) fn placed_steps<'a>(
+    task: &Field<'_>,
+    steps: &'a [domain::Step],
+) -> Vec<(String, &'a domain::Step)> {
+    if steps.is_empty() {
+        return Vec::new();
+    }
+    let usual = steps_pointer(task.node);
+    let finally = task.node.field("finally").and_then(Node::entries).unwrap_or_default();
+    let place = |name: &str| {
+        let group = if finally.iter().any(|(key, _)| key == name) { "/finally" } else { usual };
+        format!("{}{group}/{name}", task.pointer)
+    };
+    steps.iter().map(|step| (place(&step.name), step)).collect()
+}
+
 /// The actions that workers run, each with its JSON Pointer in the task's document as responses have it.
 pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &DomainAction)> {
     let own = Some(action).filter(|own| !matches!(own, DomainAction::Workflow { .. }));

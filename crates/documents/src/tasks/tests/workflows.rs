@@ -53,6 +53,17 @@ fn every_field() -> Value {
 }
 
 #[test]
+fn an_error_points_to_its_step_in_steps_or_in_finally() {
+    let wrong = json!({ "action": { "type": "queue", "queue": "q", "payload": "{{parameters.missing}}" } });
+    for group in ["steps", "finally"] {
+        let mut task = workflow(json!({ "a": step(json!({})) }));
+        task["finally"] = json!({ "z": step(json!({})) });
+        task[group]["b"] = wrong.clone();
+        refused(&task, &format!("/{group}/b/action/payload"), "missing");
+    }
+}
+
+#[test]
 fn both_forms_have_the_same_definition_and_every_field_is_kept() {
     let definition = accepted(&every_field());
     assert_eq!(accepted(&long_form(every_field())), definition);
