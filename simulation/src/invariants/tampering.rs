@@ -247,7 +247,11 @@ const ALTERATIONS: [Alteration; 64] = [
         )
     }),
     ("acknowledged", "an operation is applied twice", |evidence| {
-        let resumed = indexes_of(evidence, |event| matches!(event, Event::TaskResumed { .. })).pop();
+        // Pauses also end by themselves. The correlation id of a client's record is the number of its operation.
+        let resumed = evidence.records.iter().rposition(|record| {
+            matches!(record.event, Event::TaskResumed { .. })
+                && record.header.correlation_id.parse::<u64>().is_ok()
+        });
         resumed
             .map(|place| {
                 let mut again = evidence.records[place].clone();

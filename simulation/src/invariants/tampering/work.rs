@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use escapement_domain::codec::Since;
 use escapement_domain::event::{Event, GiveUpCause, PlacementEvent, ReleaseCause, RequeueCause};
-use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Record;
 
 use super::Alteration;
-use super::edits::{alter, drop_all, duplicate_where, indexes_of, is_limit, later, set_capacity, stopped};
+use super::edits::{alter, drop_all, duplicate_where, is_limit, later, set_capacity, stopped};
 use crate::evidence::Ended;
 use crate::profile::{LEASE_MS, STOPPED_WITHIN_MS};
 
@@ -107,27 +106,15 @@ pub(super) const ALTERATIONS: [Alteration; 25] = [
         true
     }),
     ("alone", "an execution is released too early", |evidence| {
-        // Release a second execution together with the first, with the same cause.
-        let released = indexes_of(evidence, |event| matches!(event, Event::TaskReleased { .. }));
-        let beside = released.into_iter().rev().find_map(|place| {
-            let Event::TaskReleased { task, execution, cause } = evidence.records[place].event else {
-                return None;
-            };
-            let later = evidence.records[place..].iter().find_map(|record| match record.event {
-                Event::TaskReleased { task: of, execution: other, .. }
-                    if of == task && other != execution =>
-                {
-                    Some(other)
+        // Release a second execution together with the first, with the same cause. Few runs have two that are
+        // held, so it is the one that has just ended.
+        let beside =
+            evidence.records.iter().enumerate().rev().find_map(|(place, record)| match record.event {
+                Event::TaskReleased { task, cause: cause @ ReleaseCause::Ended { earlier }, .. } => {
+                    Some((place, Event::TaskReleased { task, execution: earlier, cause }))
                 }
                 _ => None,
             });
-            let scheduled = |record: &Record| matches!(record.event, Event::TaskScheduled { .. });
-            let waits = |other: &ExecutionId| {
-                let before = evidence.records[..place].iter().filter(|record| scheduled(record));
-                before.filter_map(|record| record.event.execution()).any(|known| known == *other)
-            };
-            later.filter(waits).map(|other| (place, Event::TaskReleased { task, execution: other, cause }))
-        });
         let Some((place, event)) = beside else { return false };
         let record = Record { event, ..evidence.records[place].clone() };
         evidence.records.insert(place + 1, record);
