@@ -67,6 +67,10 @@ fn the_most_recently_adopted_data_applies_everywhere() {
     let paris = local_time(Tz::Europe__Paris, nine("+02:00")).expect("a time");
     assert_eq!(paris.format("%H:%M").to_string(), "09:00");
     data.insert(Tz::Europe__Berlin, zone_file(0, "GMT0")).expect("sound");
-    adopt(data).expect("adopted");
+    // An inserted file takes precedence over the fallback.
+    let fallback = |_| Some(&*zone_file(18_000, "<+05>-5").into_owned().leak());
+    adopt(data.with_fallback(fallback)).expect("adopted");
     check("+00:00");
+    adopt(ZoneData::new("2099b", "a test").with_fallback(fallback)).expect("adopted");
+    check("+05:00");
 }

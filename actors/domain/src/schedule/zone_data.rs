@@ -29,6 +29,7 @@ pub struct ZoneData {
     version: String,
     source: String,
     files: Vec<Option<Cow<'static, [u8]>>>,
+    fallback: fn(Tz) -> Option<&'static [u8]>,
 }
 
 /// Why time zone data was rejected.
@@ -53,7 +54,15 @@ impl ZoneData {
     /// Empty zone data of a version such as `2026f`. `source` describes its origin for display.
     #[must_use]
     pub fn new(version: impl Into<String>, source: impl Into<String>) -> Self {
-        Self { version: version.into(), source: source.into(), files: vec![None; TZ_VARIANTS.len()] }
+        let files = vec![None; TZ_VARIANTS.len()];
+        Self { version: version.into(), source: source.into(), files, fallback: |_| None }
+    }
+
+    /// Supplies the files of zones that are not inserted. Such a file is read on the zone's first use, so it
+    /// must be known to be valid.
+    #[must_use]
+    pub fn with_fallback(self, fallback: fn(Tz) -> Option<&'static [u8]>) -> Self {
+        Self { fallback, ..self }
     }
 
     /// Adds the compiled file of a zone, replacing any earlier one.
@@ -68,7 +77,8 @@ impl ZoneData {
 
     /// Builds the table of a zone.
     pub(super) fn table(&self, zone: Tz) -> Zone {
-        let file = self.files[zone as usize].as_deref().and_then(|file| ZoneFile::read(file).ok());
+        let file = self.files[zone as usize].as_deref().or_else(|| (self.fallback)(zone));
+        let file = file.and_then(|file| ZoneFile::read(file).ok());
         file.map_or_else(|| Zone::sample(zone), |file| Zone::of_file(&file))
     }
 }
