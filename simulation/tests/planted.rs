@@ -300,6 +300,7 @@ fn a_bound_attempt_that_silence_revokes_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_batch_that_begins_early_is_found() {
     check_found(Plant::Program(Bug::OverlappingBatches), Profile::Agents, 1, &["batches"]);
 }

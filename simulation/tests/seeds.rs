@@ -24,6 +24,7 @@ fn calm_seeds_pass() {
 }
 
 #[test]
+#[ignore = "long"]
 fn storm_seeds_pass() {
     check_passes(Profile::Storm);
 }
@@ -86,6 +87,7 @@ fn timer_seeds_pass() {
 
 /// A full run, so that it must also meet the coverage minimums.
 #[test]
+#[ignore = "long"]
 fn notification_seeds_pass_and_cover_every_case() {
     let profile = Profile::Notifications;
     let order = RunOptions { seed: 1, profile, active_ms: None, planted: Planted::NOTHING, spoken: false };

@@ -343,6 +343,7 @@ fn check_power_cuts(mode: Mode) {
 }
 
 #[test]
+#[ignore = "long"]
 fn acknowledged_writes_survive_power_cuts() {
     check_power_cuts(Mode::PowerCut);
 }

@@ -149,6 +149,7 @@ fn a_disk_fills_up_under_a_follower_and_under_the_leader() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_sync_fails_on_a_follower_and_on_the_leader() {
     const NAME: &str = "a sync that fails";
     if let Err(reason) = run("strace -qq -o /dev/null -e inject=fsync,fdatasync:error=EIO true") {

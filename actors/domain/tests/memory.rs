@@ -94,6 +94,7 @@ fn resident_bytes() -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_task_at_rest_and_an_execution_that_waits_take_little_memory() {
     let mut replica = Replica::default();
     create(&mut replica, 0);

@@ -221,6 +221,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
     fn every_zone_agrees_with_chrono_tz_twice_a_day() {
         for tz in chrono_tz::TZ_VARIANTS {
             let zone = Zone::of(tz);

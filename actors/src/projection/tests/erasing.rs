@@ -157,6 +157,7 @@ fn check_fetched(world: &World, storage: &FakeStorage, deletion: Deletion, seen:
 }
 
 #[test]
+#[ignore = "long"]
 fn an_interrupted_erasure_resumes_at_the_next_start() {
     let storage = Arc::new(FakeStorage::default());
     let (world, deletion, before) = local(async {

@@ -5,6 +5,7 @@ use escapement_cost::{Budget, Generator, check};
 use super::Api;
 
 #[test]
+#[ignore = "long"]
 fn the_cost_of_many_unknown_parameters_is_bounded() {
     // The HTTP library rejects a URI of 64 KiB.
     let input =

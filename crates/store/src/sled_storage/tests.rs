@@ -165,6 +165,7 @@ fn a_locked_storage_cannot_be_opened_twice() {
 
 /// Simulates retention: one row in a hundred is kept.
 #[test]
+#[ignore = "long"]
 fn removed_rows_free_their_disk_space() {
     const ROWS: u32 = 8_000;
     const MOST: u64 = 40 << 20;

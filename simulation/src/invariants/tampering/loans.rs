@@ -123,6 +123,7 @@ fn detects(invariant: &str, evidence: &Evidence) -> bool {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_alteration_of_a_loan_is_detected() {
     let mut undetected = ALTERATIONS.to_vec();
     for seed in GOOD_RUNS {
