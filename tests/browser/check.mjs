@@ -65,9 +65,11 @@ async function create(page, name, command, then) {
 
 /** What the rules for accessible pages find wrong on a page, in words. */
 async function faults(page) {
-  await page.evaluate(axe);
-  const { violations, passes } = await page.evaluate((tags) => window.axe.run({ runOnly: tags }), RULES);
-  assert.ok(passes.length > 10, "the rules were not tried");
+  const { violations, passed } = await page.evaluate(async (runOnly) => {
+    const { violations, passes } = await window.axe.run({ runOnly, resultTypes: ["violations"] });
+    return { violations, passed: passes.length };
+  }, RULES);
+  assert.ok(passed > 10, "the rules were not tried");
   return violations.flatMap(({ id, help, nodes }) => nodes.map(({ target, failureSummary }) => `${id}: ${help}: ${target} ${failureSummary}`));
 }
 
@@ -263,18 +265,21 @@ const steps = {
     const run = await page.locator('.run-list a[href^="/executions/"]').first().getAttribute("href");
     const storageState = await page.context().storageState();
     const wrong = [];
-    for (const colorScheme of ["light", "dark"]) {
-      for (const width of [1280, 390]) {
-        const seen = await browser.newPage({ baseURL: base, storageState, colorScheme, viewport: { width, height: 800 } });
-        for (const path of [...PAGES, task, `${task}/edit`, `${task}/history`, run]) {
-          await seen.goto(path);
+    const seen = await browser.newPage({ baseURL: base, storageState });
+    for (const path of [...PAGES, task, `${task}/edit`, `${task}/history`, run]) {
+      await seen.goto(path);
+      await seen.evaluate(axe);
+      for (const colorScheme of ["light", "dark"]) {
+        for (const width of [1280, 390]) {
+          await seen.emulateMedia({ colorScheme });
+          await seen.setViewportSize({ width, height: 800 });
           wrong.push(...(await faults(seen)).map((fault) => `${path}, ${colorScheme}, ${width} px: ${fault}`));
           const wide = await seen.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
           if (wide > 0) wrong.push(`${path}, ${width} px: the page is ${wide} px wider than the window`);
         }
-        await seen.close();
       }
     }
+    await seen.close();
     assert.equal(wrong.join("\n"), "");
   },
 };
