@@ -28,7 +28,7 @@ impl Service {
         }
     }
 
-    /// Like [`Service::await_readable`], but also waits for the read models.
+    /// Like [`Service::await_readable`], but a linearizable read also waits for the read models.
     ///
     /// # Errors
     /// [`HistoryError::Incomplete`], immediately, if history is still being fetched. Another node can serve
@@ -42,6 +42,14 @@ impl Service {
             self.await_folded(index).await?;
         }
         Ok(index)
+    }
+
+    /// Waits until the read models have everything that this node has applied, and returns that log index. They
+    /// lag behind the state, so call it between reading the state and reading rows or events that must agree with it.
+    pub(crate) async fn await_applied_history(&self) -> Result<u64, ServiceError> {
+        let applied = self.await_history(Consistency::Local).await?;
+        self.await_folded(applied).await?;
+        Ok(applied)
     }
 
     /// Waits until everything that was acknowledged anywhere before the call is applied here.

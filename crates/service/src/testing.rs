@@ -17,6 +17,7 @@ use escapement_actors::worker::clocks::ClockWatch;
 use escapement_domain::command::{
     AttemptOutcome, AttemptResult, Command, Due, Origin, Programs, Report, Request, WorkerCapabilities,
 };
+use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::replica::Replica;
@@ -490,6 +491,15 @@ impl TestNode {
 
     /// Ends an execution's running attempt.
     pub fn end(&self, execution: ExecutionId, outcome: AttemptOutcome) {
+        self.end_with_artifacts(execution, outcome, Vec::new());
+    }
+
+    pub(crate) fn end_with_artifacts(
+        &self,
+        execution: ExecutionId,
+        outcome: AttemptOutcome,
+        artifacts: Vec<Artifact>,
+    ) {
         let (tenant, token) = self.machine.read(|replica| {
             let open = replica.execution(execution).expect("open");
             (open.tenant, open.grant().expect("running").token)
@@ -503,7 +513,7 @@ impl TestNode {
             finished_at: at,
             outcome,
             usage: None,
-            artifacts: Vec::new(),
+            artifacts,
         };
         let sequence = self.reports.fetch_add(1, Ordering::SeqCst) + 1;
         let (node, incarnation) = WORKER;

@@ -24,7 +24,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::history::undo_prefix;
 use super::{Change, ChangePart, ChangeService};
-use crate::caller::{Caller, Consistency, fingerprint};
+use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionQuery, Mark};
 
@@ -161,7 +161,7 @@ impl<'a> ChangeService<'a> {
             (affected_tasks(replica, tenant, &change), calendars.collect::<Calendars>())
         });
         // An instant that has left its backfill by now has a row after this.
-        self.await_history(Consistency::Local).await?;
+        self.await_applied_history().await?;
         let now = self.now();
         let find = move |service: &crate::Service| {
             let mut calendars = [calendars.clone(), calendars];

@@ -28,7 +28,6 @@ use super::ShardService;
 use super::attempt_files::{FileProgress, FileSender};
 use super::link::{LinkError, LinkRequest, shard_caller};
 use crate::Service;
-use crate::caller::Consistency;
 use crate::error::ServiceError;
 use crate::read_models::EventQuery;
 
@@ -325,8 +324,7 @@ impl Mover<'_> {
     /// The next page of the records after `after`, up to the sequence `last`.
     async fn records(self, number: TenantId, after: u64, last: u64) -> Result<Vec<Record>, LinkError> {
         let deps = &self.service.deps;
-        self.service.await_history(Consistency::Local).await?;
-        self.service.await_folded(deps.machine.applied()).await?;
+        self.service.await_applied_history().await?;
         if deps.read_models.begin(number).sequence > after {
             return Err(LinkError::Rejected(
                 "the source's leader has pruned events that were not copied; start the move again".into(),

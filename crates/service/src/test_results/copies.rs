@@ -17,7 +17,6 @@ use parking_lot::Mutex;
 
 use super::TestResultService;
 use super::loading::{Budget, ResultFile, files_of};
-use crate::caller::Consistency;
 use crate::error::ServiceError;
 
 /// Compressed bytes of one tenant's copies, which is about two million cases, and of all copies.
@@ -72,7 +71,7 @@ impl<'a> TestResultService<'a> {
     /// Copies the results of an execution, or of all steps of a run. Returns false if a node did not respond.
     #[boxed('a)]
     pub(super) async fn copy_results(self, tenant: TenantId, id: ExecutionId) -> Result<bool, ServiceError> {
-        self.await_history(Consistency::Local).await?;
+        self.await_applied_history().await?;
         let Some(row) = self.deps.read_models.execution(tenant, id)? else { return Ok(true) };
         let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
         let groups =

@@ -135,7 +135,7 @@ impl<'a> TestResultService<'a> {
     }
 
     /// Returns false if a run has to be tried again later.
-    async fn record_ended_runs(self, tenant: TenantId, task: TaskId) -> bool {
+    pub(super) async fn record_ended_runs(self, tenant: TenantId, task: TaskId) -> bool {
         let mut is_done = true;
         for run in self.head(tenant, task).unrecorded.into_keys() {
             if self.deps.machine.read(|replica| replica.execution(run).is_some()) {
@@ -162,7 +162,8 @@ impl<'a> TestResultService<'a> {
     ) -> Result<bool, ServiceError> {
         let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
         let head = self.head(tenant, task);
-        self.await_history(Consistency::Local).await?;
+        // An older row would lack the results, and the record would end the wait without them.
+        self.await_applied_history().await?;
         let (mut budget, now) = (Budget::for_recording(self.clock().monotonic()), self.now());
         let (mut content, mut is_base) = (Vec::new(), false);
         // Without results, an empty record ends the wait.

@@ -233,7 +233,7 @@ impl<'a> TestResultService<'a> {
         let (tenant, head) = (task.tenant, self.head(task.tenant, task.id));
         // The callers have already caught up with the leader.
         let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
-        self.await_history(Consistency::Local).await?;
+        self.await_applied_history().await?;
         let mut rows = self.execution_service().latest_executions(caller, query, query.limit).await?;
         rows.truncate(query.limit);
         let (mut unrecorded, mut problems) = (Vec::new(), Vec::new());

@@ -2,10 +2,17 @@
 
 use std::sync::Arc;
 
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::{AttemptOutcome, Programs, Request};
+use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::record::Hash;
+use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::junit::CaseResult;
+use escapement_formats::json;
+use escapement_security::Role;
 
 use super::CaseStatus::{self, Failed, Flaky, Passed, Skipped};
 use super::history::{History, RunRecord, RunSummary};
@@ -13,6 +20,8 @@ use super::merging::Merger;
 use super::search::best_matches;
 use super::trend::{flaky_runs, group_of};
 use super::{CaseGroup, CaseSource, ExecutionTests, MergedCase};
+use crate::testing::{TestNode, caller};
+use crate::{Caller, Consistency};
 
 /// Merges the attempts of one execution. Each message is the number of its attempt.
 fn merged(execution: u128, attempts: &[&[(&str, CaseStatus)]]) -> Vec<MergedCase> {
@@ -201,4 +210,41 @@ fn an_export_keeps_any_text_inside_its_element() {
         assert!(xml.contains(expected), "{expected} in {xml}");
     }
     assert_eq!(xml.matches("-->").count(), 1);
+}
+
+/// A node on which a run has just ended with results. The read models get that end only when the test yields.
+async fn node_with_lagging_read_models() -> (TestNode, Caller, TaskId) {
+    let node = TestNode::start();
+    node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
+    node.worker(Programs::Any);
+    let (ada, tasks) = (caller("ada", "acme", &[Role::Admin]), node.service.task_service());
+    let text =
+        br#"{"name":"job","trigger":{"type":"manual"},"action":{"type":"builtin","operation":"noop"}}"#;
+    let checked = tasks.check_new(&ada, json::parse(text).expect("JSON"), "").expect("valid");
+    let task = tasks.create_task(&ada, checked).await.expect("created").id;
+    let run = tasks.run_task(&ada, task).await.expect("started").id;
+    let mut results = Artifact::new(RESULTS_PATH, 2, Hash::of(b"{}"));
+    results.junit = true;
+    node.end_with_artifacts(run, AttemptOutcome::Succeeded(None), vec![results]);
+    assert!(node.projections.folded() < node.machine.applied());
+    (node, ada, task)
+}
+
+#[actix_web::test]
+async fn a_run_is_recorded_with_its_results_although_the_read_models_lag() {
+    let (node, ada, task) = node_with_lagging_read_models().await;
+    let (tests, tenant) =
+        (node.service.test_result_service(), node.service.tenant_number("acme").expect("known"));
+    assert!(tests.record_ended_runs(tenant, task).await);
+    assert!(tests.head(tenant, task).unrecorded.is_empty());
+    let runs = tests.trend(&ada, task, 1).await.expect("a trend").runs;
+    assert!(matches!(&runs[..], [run] if run.counts.is_some()), "{runs:?}");
+}
+
+#[actix_web::test]
+async fn a_local_read_has_the_results_that_the_state_has() {
+    let (node, ada, task) = node_with_lagging_read_models().await;
+    let ada = Caller { consistency: Consistency::Local, ..ada };
+    let runs = node.service.test_result_service().trend(&ada, task, 1).await.expect("a trend").runs;
+    assert!(matches!(&runs[..], [run] if run.counts.is_some()), "{runs:?}");
 }

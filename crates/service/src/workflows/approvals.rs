@@ -28,7 +28,7 @@ use serde::Deserialize;
 use super::WorkflowService;
 use super::approval_input::DecisionInput;
 use crate::access::approvers::{has_role, vouched_roles};
-use crate::caller::{Caller, Consistency};
+use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
 
@@ -271,8 +271,7 @@ impl<'a> WorkflowService<'a> {
         approvals: Vec<WaitingApproval>,
     ) -> Result<Vec<ApprovalReview>, ServiceError> {
         // The read models must have the end of every step that the state had when the approvals were read.
-        let applied = self.await_history(Consistency::Local).await?;
-        self.await_folded(applied).await?;
+        self.await_applied_history().await?;
         let mut reviews = Vec::new();
         for approval in approvals {
             reviews.push(self.review(approval).await?);

@@ -285,7 +285,7 @@ impl<'a> WorkflowService<'a> {
         caller: &Caller,
         step: &WorkflowStep,
     ) -> Result<Vec<(u32, Reopening)>, ServiceError> {
-        let (mut calls, as_of) = (Vec::new(), self.await_history(Consistency::Local).await?);
+        let (mut calls, as_of) = (Vec::new(), self.await_applied_history().await?);
         for (item, row) in step.row.iter().map(|row| (&0, row)).chain(&step.items) {
             let Some(callee) = row.callee().filter(|_| row.status != Status::Succeeded) else { continue };
             let Some(callee) = self.deps.read_models.execution(row.tenant, callee)? else { continue };
