@@ -18,7 +18,7 @@ use crate::harness::agent::{Agent, CountingJob, join_token, listed_agent, output
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    await_status, cancel, execution, executions, manual, once_in, run, script, with,
+    await_status, cancel, due_in, execution, executions, manual, run, script, with,
 };
 use crate::harness::program::{is_process_alive, run_cli};
 use crate::harness::wait::{eventually, instant_in, millis, now_ms, until};
@@ -107,7 +107,7 @@ fn a_rollout_stops_at_its_failure_limit_and_a_retry_spares_the_hosts_that_succee
     let line = format!("echo >> {0}; [ $(wc -l < {0}) -ne 2 ]", starts.display());
     let hosts = json!({ "match": { "role": "web" }, "run": "each", "batch": [1], "stop_after_failures": 1 });
     let task =
-        api.create_id(&with(on_web("patch", &line), json!({ "trigger": once_in(500), "hosts": hosts })));
+        api.create_id(&with(on_web("patch", &line), json!({ "trigger": due_in(500), "hosts": hosts })));
     let id = eventually("the task fires", || executions(&api, &task).first().map(|run| text(run, "id")));
     await_status(&api, &id, "failed");
     assert_eq!(outcomes(&api, &id, 1), ["web-1 succeeded", "web-2 failed", "web-3 skipped"]);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::cluster::{Cluster, Hosts, Settings};
-use crate::harness::definitions::{await_status, call, manual, noop, once_in, run, with};
+use crate::harness::definitions::{await_status, call, due_in, manual, noop, run, with};
 use crate::harness::disk::{Disk, Mode};
 use crate::harness::metrics::{await_metric, metric};
 use crate::harness::notice::skip;
@@ -151,8 +151,7 @@ fn all_slots_are_busy(alert: &str, mut recording: Recording) {
     let cluster = Cluster::start_with(1, Settings { slots: Some(1), ..Settings::default() });
     let api = cluster.any();
     let target = Target::start();
-    let trigger = once_in(1_000);
-    let trigger = with(trigger, json!({ "if_past": "run" }));
+    let trigger = due_in(1_000);
     let tasks: Vec<Value> =
         (0..110).map(|number| call(&format!("held {number}"), &trigger, &target.url("/held/0"))).collect();
     api.post("/api/scheduled-tasks/bulk", &tasks.into());

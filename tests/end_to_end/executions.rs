@@ -188,9 +188,9 @@ fn an_acknowledged_execution_is_listed_immediately() {
 fn many_tasks_that_fall_due_at_once_all_run() {
     let development = Development::start();
     let api = development.api();
-    let at = crate::harness::definitions::once_in(4_000);
+    let at = crate::harness::definitions::due_in(4_000);
     let tasks: Vec<Value> = (0..2_000).map(|n| noop(&format!("many-{n}"), &at)).collect();
-    api.post("/api/scheduled-tasks/bulk", &json!(tasks)).expect(200);
+    assert_eq!(api.post("/api/scheduled-tasks/bulk", &json!(tasks)).expect(200)["created"], 2_000);
     eventually("all have run", || {
         let succeeded = |execution: &&Value| execution["status"] == "succeeded";
         (all_executions(&api).iter().filter(succeeded).count() == 2_000).then_some(())

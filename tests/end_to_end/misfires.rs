@@ -145,7 +145,7 @@ fn catch_up_of_many_tasks_is_rate_limited() {
     const HERD: usize = 2_500;
     let mut development = Development::start();
     let api = development.api();
-    let at = now_ms() / 1_000 * 1_000 + 6_000;
+    let at = now_ms() / 1_000 * 1_000 + 12_000;
     let once = json!({ "type": "once", "at": escapement_domain::timestamp::Timestamp(at).to_string() });
     let misfire = json!({ "misfire": { "policy": "run_latest", "grace": "1s", "window": "1h" } });
     let herd: Vec<Value> =

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::harness::api::text;
 use crate::harness::collector::{Collector, Span};
-use crate::harness::definitions::{await_count, await_status, call, manual, once_in, run, script, with};
+use crate::harness::definitions::{await_count, await_status, call, due_in, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, queued, succeed};
 use crate::harness::target::Target;
@@ -73,7 +73,7 @@ fn a_scheduled_execution_has_its_own_trace_that_starts_when_it_was_due() {
     let collector = Collector::start(200);
     let development = traced_by(&collector);
     let api = development.api();
-    let task = api.create_id(&script("due", &once_in(500), "exit 0"));
+    let task = api.create_id(&script("due", &due_in(500), "exit 0"));
     let ended = await_count(&api, &task, "succeeded", 1).remove(0);
     let found = spans(&collector, &text(&ended, "id").replace('-', ""), 3);
     let names: Vec<&str> = found.iter().map(|span| span.name.as_str()).collect();

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::harm::copy;
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::{Cluster, Settings};
-use crate::harness::definitions::{await_count, executions, manual, noop, once_in, script, with, worker_of};
+use crate::harness::definitions::{await_count, due_in, executions, manual, noop, script, with, worker_of};
 use crate::harness::program::run_cli;
 use crate::harness::wait::until;
 use crate::retention::{LargeTask, SHORT_RETENTION, finished_segments};
@@ -131,7 +131,7 @@ impl Fixture {
         };
         others("drain");
         let command = format!("echo call >> {}; echo output", self.calls().display());
-        let job = script(&format!("job-{}", self.jobs.len()), &once_in(200), &command);
+        let job = script(&format!("job-{}", self.jobs.len()), &due_in(200), &command);
         let job = api.create_id(&with(job, json!({ "delivery": "at_most_once" })));
         assert_eq!(worker_of(&await_count(&api, &job, "succeeded", 1)[0]), Some(self.victim));
         others("undrain");

@@ -23,6 +23,11 @@ pub(crate) fn once_in(ms: i64) -> Value {
     json!({ "type": "once", "at": instant_in(ms) })
 }
 
+/// As [`once_in`], but it also fires if a busy machine creates its task after that time.
+pub(crate) fn due_in(ms: i64) -> Value {
+    with(once_in(ms), json!({ "if_past": "run" }))
+}
+
 /// A task that does nothing.
 pub(crate) fn noop(name: &str, trigger: &Value) -> Value {
     json!({ "name": name, "trigger": trigger, "action": { "type": "builtin", "operation": "noop" } })
