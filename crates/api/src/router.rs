@@ -2,17 +2,20 @@
 //!
 //! Invariant: a handler is only reachable through `authorization`, with the access that its entry declares.
 
+mod dispatch;
+
 use std::rc::Rc;
+use std::sync::OnceLock;
 
 use actix_web::http::Method;
-use actix_web::middleware::from_fn;
-use actix_web::web::{self, FormConfig, PayloadConfig, ServiceConfig};
 use actix_web::{FromRequest, Handler, HttpMessage as _, HttpRequest, Responder};
+pub(crate) use dispatch::HandlerService;
+pub use dispatch::configure;
 use futures::future::LocalBoxFuture;
 use utoipa::openapi::OpenApi;
+use utoipa::openapi::path::{HttpMethod, Operation};
 
 use super::access::Access;
-use crate::middleware::authorization;
 
 /// Bytes of a body, unless its route allows more.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -28,10 +31,31 @@ pub struct Entry {
 
 /// The method and the path of an entry.
 pub enum Address {
-    /// Those of the only operation in this OpenAPI document.
-    Operation(fn() -> OpenApi),
+    /// Those of an operation of the API.
+    Operation(Annotation),
     /// Those of a dashboard page, which the OpenAPI document omits.
     Page(Method, &'static str),
+}
+
+/// What a handler declares with `#[utoipa::path]`. The schemas are slow to build, so a node starts without them.
+#[derive(Clone, Copy)]
+pub struct Annotation {
+    path: fn() -> String,
+    methods: fn() -> Vec<HttpMethod>,
+    operation: fn() -> Operation,
+    /// An OpenAPI document with only this operation and its schemas.
+    pub(crate) document: fn() -> OpenApi,
+}
+
+impl Annotation {
+    pub(crate) const fn of<Path: utoipa::Path, Document: utoipa::OpenApi>() -> Self {
+        Self {
+            path: Path::path,
+            methods: Path::methods,
+            operation: Path::operation,
+            document: Document::openapi,
+        }
+    }
 }
 
 /// A path pattern with its routes.
@@ -43,9 +67,16 @@ pub struct Resource {
 /// One method of a resource.
 pub struct Route {
     pub method: Method,
-    /// A dashboard page has none.
-    pub operation_id: Option<String>,
     pub entry: &'static Entry,
+    operation_id: OnceLock<Option<String>>,
+}
+
+impl Route {
+    /// The `operationId`. A dashboard page has none.
+    pub fn operation_id(&self) -> Option<&str> {
+        let Address::Operation(annotation) = &self.entry.address else { return None };
+        self.operation_id.get_or_init(|| (annotation.operation)().operation_id).as_deref()
+    }
 }
 
 /// Sets the handler of a route. Its type is erased first, so that actix's code around a handler is compiled once for each
@@ -78,58 +109,33 @@ impl<Arguments: 'static, Output: 'static> Handler<Arguments> for ErasedHandler<A
 /// The resources of these entries, in their order.
 pub fn resources(entries: &mut dyn Iterator<Item = &'static Entry>) -> Vec<Resource> {
     let mut resources: Vec<Resource> = Vec::new();
-    for (pattern, route) in entries.flat_map(routes_of) {
+    for entry in entries {
+        let (pattern, methods) = match &entry.address {
+            Address::Operation(annotation) => {
+                ((annotation.path)(), (annotation.methods)().into_iter().map(http_method).collect())
+            }
+            Address::Page(method, pattern) => ((*pattern).to_owned(), vec![method.clone()]),
+        };
+        let routes = methods.into_iter().map(|method| Route { method, entry, operation_id: OnceLock::new() });
         match resources.iter_mut().find(|resource| resource.pattern == pattern) {
-            Some(resource) => resource.routes.push(route),
-            None => resources.push(Resource { pattern, routes: vec![route] }),
+            Some(resource) => resource.routes.extend(routes),
+            None => resources.push(Resource { pattern, routes: routes.collect() }),
         }
     }
     resources
 }
 
-/// The routes of an entry, with their path patterns.
-fn routes_of(entry: &'static Entry) -> Vec<(String, Route)> {
-    let description = match &entry.address {
-        Address::Operation(describe) => describe(),
-        Address::Page(method, pattern) => {
-            return vec![(
-                (*pattern).to_owned(),
-                Route { method: method.clone(), operation_id: None, entry },
-            )];
-        }
-    };
-    let mut routes = Vec::new();
-    for (pattern, path) in description.paths.paths {
-        let operations = [
-            (Method::GET, path.get),
-            (Method::PUT, path.put),
-            (Method::POST, path.post),
-            (Method::PATCH, path.patch),
-            (Method::DELETE, path.delete),
-        ];
-        for (method, operation) in operations {
-            let Some(operation) = operation else { continue };
-            routes.push((pattern.clone(), Route { method, operation_id: operation.operation_id, entry }));
-        }
+fn http_method(method: HttpMethod) -> Method {
+    match method {
+        HttpMethod::Get => Method::GET,
+        HttpMethod::Head => Method::HEAD,
+        HttpMethod::Put => Method::PUT,
+        HttpMethod::Post => Method::POST,
+        HttpMethod::Patch => Method::PATCH,
+        HttpMethod::Delete => Method::DELETE,
+        HttpMethod::Options => Method::OPTIONS,
+        HttpMethod::Trace => Method::TRACE,
     }
-    routes
-}
-
-/// Registers every route.
-pub fn configure(config: &mut ServiceConfig, resources: &'static [Resource]) {
-    config.app_data(FormConfig::default().limit(BODY_BYTES_MAX));
-    for resource in resources {
-        let body_bytes_max = resource.routes.iter().map(|route| route.entry.body_bytes_max).max();
-        let mut service = web::resource(resource.pattern.as_str())
-            .app_data(PayloadConfig::new(body_bytes_max.unwrap_or(BODY_BYTES_MAX)));
-        for route in &resource.routes {
-            service = service.route((route.entry.handler)(web::method(route.method.clone())));
-        }
-        config.service(
-            service.wrap(from_fn(move |request, next| authorization::guard(resource, request, next))),
-        );
-    }
-    config.default_service(web::to(authorization::unknown_path));
 }
 
 /// The resource that the router matched, if any.

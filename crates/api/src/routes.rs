@@ -17,7 +17,7 @@ use super::access::Scope::{
     Closed, Execution, Queue, Queues, Run, Task, Tasks, UnlimitedKeysOnly, Work as QueueWork,
 };
 use super::access::{Access, Requirement, token, token_with_either};
-use super::router::{Address, BODY_BYTES_MAX, Entry, attach};
+use super::router::{Address, Annotation, BODY_BYTES_MAX, Entry, attach};
 use crate::handlers::access::{api_keys, grants, revoked_tokens, tenant_files, tenant_moves, tenants, users};
 use crate::handlers::agents::{inventory, join_tokens};
 use crate::handlers::audit::{self, event_feed, legal_holds};
@@ -39,12 +39,13 @@ macro_rules! operation {
     };
     ($module:ident::$handler:ident, $access:expr, $body_bytes_max:expr) => {
         Entry {
-            address: Address::Operation(|| {
+            address: Address::Operation(pastey::paste! {{
                 #[derive(utoipa::OpenApi)]
                 #[openapi(paths($module::$handler))]
-                struct Description;
-                <Description as utoipa::OpenApi>::openapi()
-            }),
+                struct Document;
+                // `#[utoipa::path]` puts this type beside the handler.
+                Annotation::of::<$module::[<__path_ $handler>], Document>()
+            }}),
             access: $access,
             body_bytes_max: $body_bytes_max,
             handler: |route| attach(route, $module::$handler),

@@ -4,11 +4,9 @@
 //! decodes them. Invariant: the spelling of a path cannot change the decision, because nothing here reads the
 //! path.
 
-use actix_web::body::BoxBody;
-use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::dev::{Service as _, ServiceRequest, ServiceResponse};
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT, AUTHORIZATION, Allow};
-use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_security::{Principal, TokenError};
@@ -21,24 +19,25 @@ use crate::access::Access;
 use crate::handlers::agent_protocol;
 use crate::pages::token_in;
 use crate::problem::Problem;
-use crate::router::{Resource, Route};
+use crate::router::{HandlerService, Resource, Route};
 use crate::shards::{proxy, routing};
 
-/// The middleware around every handler.
+/// Serves a request to a resource. `handlers` has one handler for each of its routes, in their order.
 pub(crate) async fn guard(
     resource: &'static Resource,
     request: ServiceRequest,
-    next: Next<BoxBody>,
+    handlers: &[HandlerService],
 ) -> Result<ServiceResponse, Error> {
     request.extensions_mut().insert(resource);
     let Some(shared) = request.app_data::<Data<Shared>>().cloned() else {
         return Ok(request.into_response(HttpResponse::InternalServerError().finish()));
     };
-    let Some(route) = resource.routes.iter().find(|route| route.method == *request.method()) else {
+    let mut routes = resource.routes.iter().zip(handlers);
+    let Some((route, next)) = routes.find(|(route, _)| route.method == *request.method()) else {
         let response = unknown_method(resource, request.request(), &shared).await;
         return Ok(request.into_response(response.unwrap_or_else(HttpResponse::from_error)));
     };
-    let handler = async |request| serve_here(route, request, &shared, &next).await;
+    let handler = async |request| serve_here(route, request, &shared, next).await;
     match &shared.shards {
         // Boxed, so that a cluster without shards does not pay for the size of this future.
         Some(link) => Ok(Box::pin(routing::serve(route, request, &shared, link, handler)).await),
@@ -53,7 +52,7 @@ async fn serve_here(
     route: &Route,
     request: ServiceRequest,
     shared: &Data<Shared>,
-    next: &Next<BoxBody>,
+    next: &HandlerService,
 ) -> Result<ServiceResponse, Error> {
     let access = route.entry.access;
     let (principal, credential) = match authenticate(access, request.request(), shared).await {
@@ -191,7 +190,7 @@ async fn authorize(
             Some(principal),
         ) => {
             requirement.check(&principal).map_err(ServiceError::from)?;
-            let operation = route.operation_id.as_deref().unwrap_or_default();
+            let operation = route.operation_id().unwrap_or_default();
             limited_keys::check(&shared.service, principal, operation, scope, request).await
         }
     }

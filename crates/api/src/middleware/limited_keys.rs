@@ -24,7 +24,7 @@ use crate::routes::OPERATIONS;
 pub fn check_names(calls: &[Arc<str>]) -> Result<(), (usize, String)> {
     static RESOURCES: LazyLock<Vec<Resource>> = LazyLock::new(|| resources(&mut OPERATIONS.iter()));
     let routes = RESOURCES.iter().flat_map(|resource| &resource.routes);
-    let known: Vec<&str> = routes.filter_map(|route| route.operation_id.as_deref()).collect();
+    let known: Vec<&str> = routes.filter_map(|route| route.operation_id()).collect();
     let unknown = calls.iter().position(|call| !known.contains(&&**call));
     let Some(index) = unknown else { return Ok(()) };
     let suggestion =

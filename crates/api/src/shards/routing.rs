@@ -171,8 +171,8 @@ impl Routed<'_> {
         }
         self.request.extensions_mut().insert(journey.clone());
         // A lease that began before the move starts again, with a key.
-        let needs_key = !has_key
-            && matches!(self.route.operation_id.as_deref(), Some("lease_executions" | "exchange_work"));
+        let needs_key =
+            !has_key && matches!(self.route.operation_id(), Some("lease_executions" | "exchange_work"));
         let effects = RequestEffects::new(has_key);
         let response = {
             let handling = pin!(effects.clone().track(handler(self.local())));

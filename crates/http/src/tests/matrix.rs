@@ -190,7 +190,8 @@ impl Matrix {
             RESOURCES.iter().flat_map(|it| it.routes.iter().map(move |route| (it, route)))
         {
             let pattern = resource.pattern.as_str();
-            let name = route.operation_id.clone().unwrap_or_else(|| format!("{}:{pattern}", route.method));
+            let name =
+                route.operation_id().map_or_else(|| format!("{}:{pattern}", route.method), str::to_owned);
             let mut rows = expected().filter(|(.., names)| names.split(' ').any(|other| other == name));
             let (Some(&(reads, permissions, needs, _)), None) = (rows.next(), rows.next()) else {
                 panic!("{name} needs exactly one row in expected_access.rs");
