@@ -114,9 +114,11 @@ fn trace_of(seed: &str) -> Vec<u8> {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "the threads only wait for processes")]
 fn a_seed_is_the_same_run_byte_for_byte_in_two_processes() {
-    let first = trace_of("7");
-    assert!(first == trace_of("7"), "two processes differ");
-    assert!(first != trace_of("8"), "two seeds are two runs");
+    let runs = ["7", "7", "8"].map(|seed| std::thread::spawn(move || trace_of(seed)));
+    let [first, second, other] = runs.map(|run| run.join().expect("the run passes"));
+    assert!(first == second, "two processes differ");
+    assert!(first != other, "two seeds are two runs");
     assert!(first.len() > 100_000, "the trace is complete");
 }
