@@ -31,7 +31,7 @@ const CHILD_BYTES_MAX: u64 = 4 << 30;
 pub struct Budget {
     /// Of the whole child process. `None` for input that is too large to run under valgrind.
     pub million_instructions: Option<u64>,
-    /// Growth of the resident memory at its peak.
+    /// Growth of the resident memory at its peak, without mapped files.
     pub mebibytes: u64,
 }
 
@@ -172,9 +172,10 @@ fn run_as_child(seconds: u64, work: impl FnOnce(&str)) {
     let mut input = String::new();
     std::io::stdin().read_to_string(&mut input).expect("the input is text");
     let kibibytes = |name| number_after(&std::fs::read_to_string("/proc/self/status").expect("Linux"), name);
-    let before = kibibytes("VmRSS:");
+    let before = kibibytes("RssAnon:");
     work(&input);
-    eprintln!("peak KiB: {}", kibibytes("VmHWM:").saturating_sub(before));
+    // How much of the program's own file is resident depends on the page cache, not on the work.
+    eprintln!("peak KiB: {}", kibibytes("VmHWM:").saturating_sub(before + kibibytes("RssFile:")));
 }
 
 /// The number that follows a label.
