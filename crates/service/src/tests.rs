@@ -17,7 +17,7 @@ use super::testing::{LeaderLink, TestNode, caller};
 use super::*;
 
 /// A manual task that does nothing.
-fn noop(service: &Service) -> ValidatedTask {
+pub(crate) fn noop(service: &Service) -> ValidatedTask {
     let text = r#"{"name":"n","trigger":{"type":"manual"},"action":{"type":"builtin","operation":"noop"}}"#;
     let node = json::parse(text.as_bytes()).expect("JSON");
     let ada = caller("ada", "acme", &[Role::Editor]);

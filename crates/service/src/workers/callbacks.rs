@@ -259,9 +259,10 @@ impl<'a> WorkerService<'a> {
         let mut applied = self.deps.machine.watch_applied();
         let ended = async {
             loop {
-                let index = *applied.borrow_and_update();
+                applied.mark_unchanged();
                 if !self.is_held(execution, token) {
-                    return Ok(index);
+                    // An index read before the state could precede the entry that ended the attempt.
+                    return Ok(self.deps.machine.applied());
                 }
                 let ended = |_| ServiceError::Stopped { reason: "the Raft log has shut down".into() };
                 applied.changed().await.map_err(ended)?;
@@ -286,4 +287,52 @@ fn target(tenant: Arc<str>, correlation_id: Arc<str>) -> Caller {
     let principal =
         Principal { subject: SUBJECT.into(), tenant: tenant.to_string(), roles: Vec::new(), limits: None };
     Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Linearizable }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::{Arc, Barrier};
+    use std::time::Duration;
+
+    use escapement_domain::command::Programs;
+    use escapement_domain::replica::Replica;
+    use escapement_security::Role;
+
+    use crate::testing::{TestNode, caller};
+    use crate::tests::noop;
+
+    /// The response is read from the read models at that index. At an earlier one, the attempt has no outcome.
+    #[actix_web::test]
+    async fn the_index_of_an_end_includes_the_entry_that_was_being_applied() {
+        let node = TestNode::start();
+        node.worker(Programs::Any);
+        let (ada, tasks) = (caller("ada", "acme", &[Role::Editor]), node.service.task_service());
+        let task = tasks.create_task(&ada, noop(&node.service)).await.expect("created");
+        let without_attempt = node.machine.read(Replica::fork);
+        let run = tasks.run_task(&ada, task.id).await.expect("started");
+        let token = format!("cb-1-{}-{:032x}", run.attempts[0].token, 0).parse().expect("a lease token");
+        let workers = node.service.worker_service();
+        assert!(workers.is_held(run.id, token));
+
+        let (machine, locked) = (node.machine.clone(), Arc::new(Barrier::new(2)));
+        let applying = locked.clone();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the entry must hold the state's lock on another thread"
+        )]
+        let applier = std::thread::spawn(move || {
+            machine.settle(|replica, _| {
+                applying.wait();
+                // Lets the reader reach the lock. A slower reader passes too.
+                std::thread::sleep(Duration::from_millis(50));
+                *replica = without_attempt;
+                Ok::<_, Infallible>(Vec::new())
+            })
+        });
+        locked.wait();
+        let index = workers.await_end(run.id, token).await.expect("ended");
+        let Ok(()) = applier.join().expect("applied");
+        assert_eq!(index, node.machine.applied());
+    }
 }
