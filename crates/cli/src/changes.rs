@@ -82,7 +82,7 @@ async fn subject(
 ) -> Result<Option<String>, Failure> {
     let Some(name) = text.as_deref().and_then(|text| text.strip_prefix("task/")) else { return Ok(text) };
     if let Some(change) = change {
-        let change: RecordedChange = client.fetch(&Request::get(["api", "changes", change])).await?;
+        let change: RecordedChange = client.fetch(&Request::get(["api", "changes", change]).slow()).await?;
         let part = change.parts.into_iter().find(|part| part.kind == "task" && part.name == name);
         return Ok(part.map(|part| part.subject).or(text));
     }
@@ -91,7 +91,7 @@ async fn subject(
         Err(missing) => missing,
     };
     let latest: List<RecordedChange> =
-        client.fetch(&Request::get(["api", "changes"]).query("limit", Some(100))).await?;
+        client.fetch(&Request::get(["api", "changes"]).slow().query("limit", Some(100))).await?;
     let mut parts = latest.items.into_iter().flat_map(|change| change.parts);
     parts.find(|part| part.kind == "task" && part.name == name).map(|part| Some(part.subject)).ok_or(missing)
 }
@@ -136,11 +136,12 @@ fn table(changes: &[RecordedChange], zone: Zone) -> String {
 impl ChangesCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let Some(change) = self.change else {
-            let request = Request::get(["api", "changes"]).query("of", subject(self.of, None, client).await?);
+            let request =
+                Request::get(["api", "changes"]).slow().query("of", subject(self.of, None, client).await?);
             let request = request.query("limit", Some(self.limit)).query("cursor", self.cursor);
             return screen.list(&client.execute(&request).await?, table);
         };
-        let response = client.execute(&Request::get(["api", "changes", &change.to_string()])).await?;
+        let response = client.execute(&Request::get(["api", "changes", &change.to_string()]).slow()).await?;
         screen.response(&response, |it: &RecordedChange, zone| {
             format!(
                 "change {}, by {} at {}\n{}",

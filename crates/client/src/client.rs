@@ -28,6 +28,7 @@ use crate::system::{self, Stopwatch};
 const PAGE_ITEMS_MAX: u32 = 1_000;
 /// Default response timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const SLOW_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum retries when a node is busy.
 const RETRIES_MAX: u32 = 4;
 /// Upper bound on the `Retry-After` delay.
@@ -138,6 +139,12 @@ impl Request {
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
+    }
+
+    /// Allows a minute for a read that searches the event log or all tasks.
+    #[must_use]
+    pub fn slow(self) -> Self {
+        self.timeout(SLOW_RESPONSE_TIMEOUT)
     }
 
     fn url(&self, address: &Url) -> Url {

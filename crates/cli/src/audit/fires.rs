@@ -44,6 +44,7 @@ impl FireReconciliation {
         let mut cursor: Option<String> = None;
         loop {
             let request = Request::get(["api", "audit", "fires"])
+                .slow()
                 .query("from", Some(range.from))
                 .query("to", Some(range.to))
                 .query("task", task)

@@ -23,7 +23,7 @@ pub(crate) struct WhyCommand {
 impl WhyCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let id = self.execution.find(client).await?.to_string();
-        let response = client.execute(&Request::get(["api", "executions", &id, "why"])).await?;
+        let response = client.execute(&Request::get(["api", "executions", &id, "why"]).slow()).await?;
         screen.response(&response, |explained: &DelayExplanation, _| {
             let durations: Vec<String> =
                 explained.periods.iter().map(|it| Span(it.duration_ms).rough().to_string()).collect();

@@ -1,7 +1,5 @@
 //! `report`: a tenant's results over a period, as text, HTML or CSV.
 
-use std::time::Duration;
-
 use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -10,9 +8,6 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 
 use crate::arguments::time_input::parse_instant;
-
-/// A report on many tasks or a long period is slow.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const EXAMPLES: &str = "Examples:
   escapement report                                            the last 7 days, as text
@@ -64,7 +59,7 @@ impl ReportOptions {
             .query("objective", self.objective)
             .query("compliance", self.compliance.then_some(true))
             .query("format", Some(format))
-            .timeout(RESPONSE_TIMEOUT);
+            .slow();
         screen.text(&client.execute(&request).await?.body)
     }
 }

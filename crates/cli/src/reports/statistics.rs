@@ -2,8 +2,6 @@
 //!
 //! Does not contain: aggregation, which the node does.
 
-use std::time::Duration;
-
 use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -13,9 +11,6 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_responses::reports::{Metrics, Statistics};
 
 use crate::arguments::time_input::parse_instant;
-
-/// Aggregating many tasks or a long range is slow.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Durations of at least this many milliseconds are shown in whole seconds.
 const SECONDS_ONLY: u64 = 10_000;
@@ -53,7 +48,7 @@ impl StatisticsOptions {
             .query("to", self.to)
             .query("label", self.label.as_ref())
             .query("sort", self.sort.as_ref())
-            .timeout(RESPONSE_TIMEOUT);
+            .slow();
         screen.response(&client.execute(&request).await?, |statistics, _| show(statistics).to_string())
     }
 }

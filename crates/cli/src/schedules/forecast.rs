@@ -3,7 +3,6 @@
 //! Does not contain: counting, which the node does.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use clap::Args;
 use escapement_client::client::{Client, Request};
@@ -19,8 +18,6 @@ use escapement_responses::schedules::forecast::{LoadForecast, TenantForecast};
 const PEAKS: usize = 10;
 /// Width of the longest bar, in characters.
 const BAR_WIDTH: u64 = 40;
-/// A million tasks take several seconds.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) const EXAMPLES: &str = "Examples:
   escapement schedule forecast                         the next 24 hours, by the minute
@@ -50,7 +47,7 @@ impl ForecastOptions {
             .query("horizon", Some(self.horizon))
             .query("step", Some(self.step))
             .query("all", self.all.then_some(true))
-            .timeout(RESPONSE_TIMEOUT);
+            .slow();
         let response = client.execute(&request).await?;
         if !response.parse::<LoadForecast>()?.complete {
             note(
