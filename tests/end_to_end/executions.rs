@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::{items, text};
 use crate::harness::definitions::{
-    all_executions, await_count, await_status, call, every_second, execution, executions, manual, noop, run,
+    await_count, await_status, await_successes, call, every_second, execution, executions, manual, noop, run,
     script, with,
 };
 use crate::harness::development::Development;
@@ -191,10 +191,7 @@ fn many_tasks_that_fall_due_at_once_all_run() {
     let at = crate::harness::definitions::due_in(4_000);
     let tasks: Vec<Value> = (0..2_000).map(|n| noop(&format!("many-{n}"), &at)).collect();
     assert_eq!(api.post("/api/scheduled-tasks/bulk", &json!(tasks)).expect(200)["created"], 2_000);
-    eventually("all have run", || {
-        let succeeded = |execution: &&Value| execution["status"] == "succeeded";
-        (all_executions(&api).iter().filter(succeeded).count() == 2_000).then_some(())
-    });
+    await_successes(&api, 2_000);
     let page = api.get("/api/scheduled-tasks/?state=active&limit=1");
     assert!(items(&page).is_empty(), "each is finished: {page}");
     let clock = api.create_id(&noop("clock", &every_second()));

@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
-    all_executions, await_count, await_pid_and_token, await_status, call, every_second, execution,
+    all_executions, await_count, await_pid_and_token, await_status, call, due_in, every_second, execution,
     executions, manual, noop, reporting_script, run, script, with, worker_of,
 };
 use crate::harness::program::is_process_alive;
 use crate::harness::program::run_cli;
 use crate::harness::target::{Call, Target};
-use crate::harness::wait::{eventually, instant_in, millis, now_ms, until, within};
+use crate::harness::wait::{eventually, millis, now_ms, until, within};
 
 /// Groups the target's calls by idempotency key, and asserts that attempts and fencing tokens increase within
 /// each key.
@@ -68,10 +68,7 @@ fn the_leader_dies_while_500_tasks_fall_due_and_each_fires_once() {
     let target = Target::start();
     let begin = 5_000;
     let tasks: Vec<Value> = (0..500)
-        .map(|n| {
-            let at = json!({ "type": "once", "at": instant_in(begin + n * 20) });
-            call(&format!("due-{n}"), &at, &target.url("/slow/200"))
-        })
+        .map(|n| call(&format!("due-{n}"), &due_in(begin + n * 20), &target.url("/slow/200")))
         .collect();
     let created = cluster.any().post("/api/scheduled-tasks/bulk?atomic=true", &json!(tasks)).expect(200);
     assert_eq!(items(&created).len(), 500);

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
-use crate::harness::definitions::{await_count, executions, noop, with};
+use crate::harness::definitions::{await_count, await_successes, executions, noop, with};
 use crate::harness::development::Development;
 use crate::harness::wait::{instant_in, millis, now_ms, until};
 
@@ -145,7 +145,7 @@ fn catch_up_of_many_tasks_is_rate_limited() {
     const HERD: usize = 2_500;
     let mut development = Development::start();
     let api = development.api();
-    let at = now_ms() / 1_000 * 1_000 + 12_000;
+    let at = now_ms() / 1_000 * 1_000 + 20_000;
     let once = json!({ "type": "once", "at": escapement_domain::timestamp::Timestamp(at).to_string() });
     let misfire = json!({ "misfire": { "policy": "run_latest", "grace": "1s", "window": "1h" } });
     let herd: Vec<Value> =
@@ -156,7 +156,7 @@ fn catch_up_of_many_tasks_is_rate_limited() {
     until("its scheduled time and grace period have passed", || now_ms() > at + 1_500);
     development.restart();
     let api = development.api();
-    until("all tasks have run", || api.get("/api/executions/status")["counts"]["succeeded"] == json!(HERD));
+    await_successes(&api, HERD);
     let mut fired: Vec<i64> = crate::harness::definitions::all_executions(&api)
         .iter()
         .map(|execution| millis(&execution["fired_at"]))

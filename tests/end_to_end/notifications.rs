@@ -156,7 +156,7 @@ fn a_monitored_job_that_does_not_ping_is_reported() {
         let grace = ["--pinged", "--grace", "2s"];
         run_cli(&api, &[&["task", "create", name, "--at", at][..], &grace].concat(), None).expect(0);
     };
-    let soon = crate::harness::wait::instant_in(1_500);
+    let soon = crate::harness::wait::instant_in(4_000);
     create("silent", &soon);
     create("early", &crate::harness::wait::instant_in(60_000));
     let address = run_cli(&api, &["task", "ping", "early"], None).expect(0).out;

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::harness::api::{Api, Reply};
 use crate::harness::cluster::Cluster;
+use crate::harness::definitions::{manual, noop};
 use crate::harness::wait::eventually;
 use crate::identity_provider::{CLIENT, IdentityProvider};
 
@@ -57,6 +58,8 @@ fn a_user_is_signed_in_with_the_roles_of_their_groups() {
         IdentityProvider::start(json!({ "sub": "7", "email": "ada@x.example", "groups": ["platform"] }));
     let cluster = cluster_with(&provider);
     let admin = cluster.any();
+    // Until a tenant has stored something, its sign-ins are events of the cluster.
+    admin.create(&noop("a", &manual()));
     let browser = cluster.any().anonymous();
     let page = browser.send("GET", "/", &[], None).body;
     assert!(page.contains("href=\"/sign-in/provider\""), "{page}");

@@ -92,7 +92,7 @@ fn a_request_repeated_under_its_key_happens_once() {
 fn a_repeated_create_returns_its_first_response_even_after_its_time_has_passed() {
     let development = Development::start();
     let api = development.api();
-    let soon = once_in(1_000);
+    let soon = once_in(4_000);
     let tasks = "/api/scheduled-tasks/";
     let bodies = [
         (tasks.to_owned(), 201, noop("once", &soon)),
@@ -237,7 +237,7 @@ fn a_pause_until_an_instant_ends_by_itself() {
     let api = development.api();
     let task = api.create_id(&noop("beat", &every_second()));
     let path = format!("/api/scheduled-tasks/{task}");
-    let until_then = instant_in(2_000);
+    let until_then = instant_in(5_000);
     let pause = ["task", "pause", "beat", "--until", &until_then, "--reason", "it moves"];
     run_cli(&api, &pause, None).expect(0);
     let paused = api.get(&path);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::harness::api::text;
 use crate::harness::definitions::{
-    await_count, await_status, call, every_second, executions, noop, once_in, with,
+    await_count, await_status, call, due_in, every_second, executions, noop, with,
 };
 use crate::harness::development::Development;
 use crate::harness::target::Target;
@@ -55,7 +55,7 @@ fn a_one_off_task_fires_once_and_is_finished() {
     let development = Development::start();
     let target = Target::start();
     let api = development.api();
-    let task = api.create_id(&call("one", &once_in(1_500), &target.url("/ok")));
+    let task = api.create_id(&call("one", &due_in(1_500), &target.url("/ok")));
     await_count(&api, &task, "succeeded", 1);
     let read = eventually("it is finished", || {
         Some(api.get(&format!("/api/scheduled-tasks/{task}"))).filter(|task| task["state"] == "finished")

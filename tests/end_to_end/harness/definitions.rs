@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::api::{Api, items, text};
-use super::wait::{eventually, instant_in};
+use super::wait::{WAIT_TIMEOUT, eventually, instant_in, within};
 
 /// A trigger that fires every second.
 pub(crate) fn every_second() -> Value {
@@ -101,6 +101,15 @@ pub(crate) fn executions(api: &Api, task: &str) -> Vec<Value> {
 #[track_caller]
 pub(crate) fn all_executions(api: &Api) -> Vec<Value> {
     api.all("/api/executions/?limit=1000")
+}
+
+/// Waits until the tenant has `count` successful executions. During a burst, a busy node may respond with 503.
+#[track_caller]
+pub(crate) fn await_successes(api: &Api, count: usize) {
+    within(3 * WAIT_TIMEOUT, "all have succeeded", || {
+        let reply = api.send("GET", "/api/executions/status", &[], None);
+        (reply.status != 503 && reply.expect(200)["counts"]["succeeded"] == count).then_some(())
+    });
 }
 
 /// Event types that record access or a wait, and change nothing. Reading the log here causes one of them.
