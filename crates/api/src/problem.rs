@@ -102,6 +102,12 @@ impl Problem {
         }
     }
 
+    /// A path whose percent-encoded bytes are in another encoding.
+    pub(crate) fn path_not_utf8() -> Self {
+        let detail = "the path is not UTF-8: encode names and keys as UTF-8 before you percent-encode them";
+        Self::new(StatusCode::BAD_REQUEST, "bad_request", "Bad request", detail)
+    }
+
     /// An invalid header.
     pub(crate) fn bad_header(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "invalid_header", "Invalid header", detail)

@@ -34,8 +34,10 @@ pub(crate) async fn guard(
     };
     let mut routes = resource.routes.iter().zip(handlers);
     let Some((route, next)) = routes.find(|(route, _)| route.method == *request.method()) else {
-        let response = unknown_method(resource, request.request(), &shared).await;
-        return Ok(request.into_response(response.unwrap_or_else(HttpResponse::from_error)));
+        return Ok(match unknown_method(resource, request.request(), &shared).await {
+            Ok(response) => request.into_response(response),
+            Err(problem) => request.error_response(problem),
+        });
     };
     let handler = async |request| serve_here(route, request, &shared, next).await;
     match &shared.shards {

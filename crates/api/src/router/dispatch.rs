@@ -10,9 +10,11 @@ use actix_web::dev::{
     Extensions, Path, ResourceDef, Service as _, ServiceFactory, ServiceRequest, Url, fn_factory, fn_service,
 };
 use actix_web::web::{self, FormConfig, PayloadConfig, ServiceConfig};
+use percent_encoding::percent_decode_str;
 
 use super::{BODY_BYTES_MAX, Resource};
 use crate::middleware::authorization;
+use crate::problem::Problem;
 
 /// A handler with its extractors.
 pub(crate) type HandlerService = <actix_web::Route as ServiceFactory<ServiceRequest>>::Service;
@@ -25,6 +27,10 @@ pub fn configure(config: &mut ServiceConfig, resources: &'static [Resource]) {
         Ok::<_, ()>(fn_service(move |mut request: ServiceRequest| {
             let dispatcher = dispatcher.clone();
             async move {
+                // The router replaces invalid bytes, which would make different names and keys equal.
+                if percent_decode_str(request.path()).decode_utf8().is_err() {
+                    return Ok(request.error_response(Problem::path_not_utf8()));
+                }
                 let Some(endpoint) = dispatcher.find(request.match_info_mut()) else {
                     return dispatcher.unknown_path.call(request).await;
                 };

@@ -1,11 +1,13 @@
 //! Behaviour common to every path: tokens, path normalization, correlation ids and problem details.
 
 use actix_web::http::Method;
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::Request;
 use escapement_security::Role;
 use escapement_service::testing::LeaderLink;
 use serde_json::json;
 
-use super::{Api, ApiRequest, manual, text};
+use super::{Api, ApiRequest, manual, text, with};
 
 #[actix_web::test]
 async fn every_non_public_path_needs_a_token() {
@@ -51,6 +53,22 @@ async fn unknown_paths_and_methods_return_problem_details() {
     reply.problem(405, "method_not_allowed");
     let allowed = reply.header("allow").expect("Allow");
     assert!(allowed.contains("GET") && allowed.contains("POST"), "{allowed}");
+    api.send(ApiRequest::of(Method::PATCH, "/api/scheduled-tasks")).await.problem(401, "unauthenticated");
+}
+
+#[actix_web::test]
+async fn a_key_in_another_encoding_replaces_no_timer() {
+    let api = Api::start();
+    assert!(api.node.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).outcome.is_ok());
+    api.create(with(manual("one"), json!({ "trigger": { "type": "timer" } }))).await;
+    let set = async |key: &str| {
+        let path = format!("/api/scheduled-tasks/by-name/one/timers/{key}");
+        let timer = json!({ "at": "2026-03-02T00:00:00Z" });
+        api.send_as_admin(ApiRequest::of(Method::PUT, &path).json(&timer)).await
+    };
+    set("caf%C3%A9").await.expect(201);
+    set("caf%EF%BF%BD").await.expect(201);
+    set("caf%E9").await.problem(400, "bad_request");
 }
 
 #[actix_web::test]
