@@ -269,7 +269,9 @@ fn the_core_has_no_unordered_map_and_no_float() {
     for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("actors/domain/src")) {
         for (number, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            if words.iter().any(|word| code.contains(word)) {
+            // serde requires these methods of a deserializer, whether or not any type has a float.
+            let is_required = code.trim() == "deserialize_f32 visit_f32, deserialize_f64 visit_f64,";
+            if !is_required && words.iter().any(|word| code.contains(word)) {
                 violations.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }
         }

@@ -1,7 +1,7 @@
 //! Binary encoding of commands, event bodies and snapshot parts: a version byte, then bincode.
 //!
-//! This is the only module of the crate that uses bincode. Decoding is always bounded, because a malicious
-//! length would otherwise be allocated before the data is read.
+//! This is the only module of the crate that uses bincode. Decoding allocates only for bytes that the input has, so
+//! stored data needs no limit that its writer does not enforce.
 //!
 //! **Evolving the formats.** A value is written in the oldest version that can represent it, so older
 //! releases can read anything that uses no newer feature, and two releases write the same bytes for the same
@@ -18,15 +18,18 @@
 //! A node that encounters a version that it cannot read stops with an error. Rejecting the command instead would
 //! make it diverge from the nodes that understand it.
 
+mod decoder;
 mod since;
 
-use bincode::config::{Configuration, Limit, LittleEndian, Varint, standard};
+use std::io::Read;
+
+use bincode::config::standard;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use self::decoder::{Decoder, Input};
 pub use self::since::Since;
 pub(crate) use self::since::require_version;
-use crate::limits;
 
 pub use crate::released::in_codec::*;
 
@@ -38,11 +41,8 @@ pub const OLDEST: u8 = 9;
 /// Initial buffer capacity. Most events and rows fit without reallocation.
 const INITIAL_CAPACITY_BYTES: usize = 192;
 
-/// The largest allocation that an encoded length may claim. One limit serves all types, because each
-/// additional one would monomorphize every type again.
-const ALLOCATION_BYTES_MAX: usize = limits::SNAPSHOT_PART_BYTES_MAX;
-const BOUNDED: Configuration<LittleEndian, Varint, Limit<ALLOCATION_BYTES_MAX>> =
-    standard().with_limit::<ALLOCATION_BYTES_MAX>();
+/// The limit for decoding a value whose size no writer checks.
+pub(crate) const UNLIMITED: usize = usize::MAX;
 
 /// Why bytes could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -136,19 +136,38 @@ pub fn decode_body<T: DeserializeOwned, const LIMIT: usize>(
     version: u8,
     body: &[u8],
 ) -> Result<T, CodecError> {
-    if !(OLDEST..=VERSION).contains(&version) {
-        return Err(CodecError::UnknownVersion { what, found: version });
-    }
+    check_version(what, version)?;
     if body.len() > LIMIT {
         return Err(CodecError::TooLong { what, found: body.len(), limit: LIMIT });
     }
-    let (value, read) = since::with_version(version, || bincode::serde::decode_from_slice(body, BOUNDED))
-        .map_err(|error| CodecError::Malformed { what, detail: error.to_string() })?;
-    if read == body.len() {
-        Ok(value)
-    } else {
-        Err(CodecError::Malformed { what, detail: format!("{} trailing bytes", body.len() - read) })
+    read(what, version, Input::Slice(body))
+}
+
+/// As [`decode`], from a stream of any length. An error of the stream counts as its end.
+pub(crate) fn decode_from<T: DeserializeOwned>(
+    what: &'static str,
+    stream: &mut dyn Read,
+) -> Result<T, CodecError> {
+    let mut version = [0];
+    if stream.read_exact(&mut version).is_err() {
+        return Err(CodecError::Empty { what });
     }
+    check_version(what, version[0])?;
+    read(what, version[0], Input::Stream(stream))
+}
+
+fn check_version(what: &'static str, found: u8) -> Result<(), CodecError> {
+    if (OLDEST..=VERSION).contains(&found) { Ok(()) } else { Err(CodecError::UnknownVersion { what, found }) }
+}
+
+fn read<T: DeserializeOwned>(what: &'static str, version: u8, input: Input<'_>) -> Result<T, CodecError> {
+    let mut decoder = Decoder::new(input);
+    let detail = match since::with_version(version, || T::deserialize(&mut decoder)) {
+        Ok(value) if decoder.is_at_end() => return Ok(value),
+        Ok(_) => "trailing bytes".into(),
+        Err(error) => error.to_string(),
+    };
+    Err(CodecError::Malformed { what, detail })
 }
 
 /// Decodes the leading fields of a value written by [`encode`], borrowing strings from the input.
@@ -157,9 +176,7 @@ pub fn decode_body<T: DeserializeOwned, const LIMIT: usize>(
 /// [`CodecError`], which names `what`.
 pub fn decode_prefix<'b, T: Deserialize<'b>>(what: &'static str, bytes: &'b [u8]) -> Result<T, CodecError> {
     let (&version, body) = bytes.split_first().ok_or(CodecError::Empty { what })?;
-    if !(OLDEST..=VERSION).contains(&version) {
-        return Err(CodecError::UnknownVersion { what, found: version });
-    }
+    check_version(what, version)?;
     let read = since::with_version(version, || bincode::serde::borrow_decode_from_slice(body, standard()));
     read.map(|(value, _)| value).map_err(|error| CodecError::Malformed { what, detail: error.to_string() })
 }
@@ -183,6 +200,11 @@ mod tests {
     fn a_hostile_length_is_refused_before_it_is_allocated() {
         let hostile = [VERSION, 253, 0, 0, 0, 0, 0, 0, 0, 16];
         assert!(matches!(decode::<Vec<u8>, 1024>("command", &hostile), Err(CodecError::Malformed { .. })));
+        assert!(matches!(decode::<String, 1024>("command", &hostile), Err(CodecError::Malformed { .. })));
+        assert!(matches!(
+            decode_from::<String>("part", &mut &hostile[..]),
+            Err(CodecError::Malformed { .. })
+        ));
     }
 
     #[test]

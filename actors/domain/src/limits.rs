@@ -6,11 +6,11 @@ pub use crate::released::in_limits::*;
 
 /// Bytes of one encoded command.
 pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
-/// Bytes of one encoded event body.
+/// Bytes that an encoded event body is designed to stay below. A longer one can still be read.
 pub const EVENT_BYTES_MAX: usize = 512 * 1024;
 /// Bytes of one encoded definition: the limit leaves space for the rest of its command.
 pub const DEFINITION_BYTES_MAX: usize = 192 * 1024;
-/// Bytes of one message of the snapshot.
+/// Bytes of the longest part of a snapshot that releases up to 0.3.0 can read.
 pub const SNAPSHOT_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Due occurrences that one fire command carries.

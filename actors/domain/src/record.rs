@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{self, CodecError, Since};
 use crate::event::Event;
 use crate::identifier::{CommandId, TenantId};
-use crate::limits::EVENT_BYTES_MAX;
 use crate::tenant::TenantEvent;
 use crate::timestamp::{LogTime, Timestamp};
 
@@ -286,7 +285,9 @@ fn erased(body: &[u8]) -> Option<(&u8, &[u8; 32], &[u8])> {
 /// # Errors
 /// [`CodecError`] when the body is not an event of this version.
 pub fn event_in(body: &[u8]) -> Result<Event, CodecError> {
-    let Some((.., name)) = erased(body) else { return codec::decode::<_, EVENT_BYTES_MAX>("event", body) };
+    let Some((.., name)) = erased(body) else {
+        return codec::decode::<_, { codec::UNLIMITED }>("event", body);
+    };
     Ok(Event::Tenant(TenantEvent::Erased { event: String::from_utf8_lossy(name).into(), since: Since }))
 }
 

@@ -8,7 +8,6 @@ use crate::codec::{self, CodecError, Since};
 use crate::command::{Changed, ExecutionSelection};
 use crate::execution::state::Status;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
-use crate::limits::COMMAND_BYTES_MAX;
 use crate::timestamp::Timestamp;
 
 pub use crate::released::in_response::*;
@@ -34,7 +33,7 @@ impl CommandResponse {
     /// # Errors
     /// [`CodecError`] if the bytes are not a response in a supported version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode::<_, COMMAND_BYTES_MAX>("response", bytes)
+        codec::decode::<_, { codec::UNLIMITED }>("response", bytes)
     }
 }
 

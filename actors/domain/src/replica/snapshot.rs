@@ -163,7 +163,7 @@ pub enum SnapshotError {
     /// A part is malformed.
     #[error("the snapshot cannot be used: {0}")]
     Damaged(#[from] CodecError),
-    /// A part claims to be longer than any that this program writes.
+    /// A part claims to be longer than the rest of the snapshot.
     #[error("a part of the snapshot claims {0} bytes")]
     PartTooLong(u64),
 }

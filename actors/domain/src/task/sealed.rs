@@ -13,7 +13,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::definition::{Definition, DefinitionHeader};
 use crate::codec::{self, CodecError};
-use crate::limits::EVENT_BYTES_MAX;
 use crate::record::Hash;
 
 /// Bytes of the longest body that shares an allocation: a longer one gains little, and would stay when it is
@@ -184,7 +183,7 @@ impl Sealed {
     /// # Errors
     /// [`CodecError`] if the envelope uses an unsupported scheme or holds something else.
     pub fn open_definition(&self) -> Result<Definition, CodecError> {
-        codec::decode::<_, EVENT_BYTES_MAX>("definition", self.open()?)
+        codec::decode::<_, { codec::UNLIMITED }>("definition", self.open()?)
     }
 
     /// Decodes the leading fields of a definition.
