@@ -21,9 +21,11 @@
 mod decoder;
 mod since;
 
-use std::io::Read;
+use std::io::{self, Read, Write};
 
 use bincode::config::standard;
+use bincode::enc::write::Writer;
+use bincode::error::EncodeError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +36,7 @@ pub(crate) use self::since::require_version;
 pub use crate::released::in_codec::*;
 
 /// The newest version that this program reads and writes.
-pub const VERSION: u8 = 23;
+pub const VERSION: u8 = 24;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 
@@ -109,9 +111,44 @@ pub fn encode_into<T: Serialize>(version: u8, value: &T, bytes: &mut Vec<u8>) {
     debug_assert_eq!(missing, None, "version {version} cannot hold this value");
 }
 
+/// Writes the version byte and the encoding of `value` in a version that can represent it, without holding the bytes.
+pub(crate) fn encode_to<T: Serialize>(version: u8, value: &T, stream: &mut dyn Write) -> io::Result<()> {
+    stream.write_all(&[version])?;
+    let write = || bincode::serde::encode_into_writer(value, Output::Stream(stream), standard());
+    since::with_version(version, write).map_err(into_io_error)
+}
+
+fn into_io_error(error: EncodeError) -> io::Error {
+    match error {
+        EncodeError::Io { inner, .. } => inner,
+        other => io::Error::other(other),
+    }
+}
+
 fn write<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
-    let written = bincode::serde::encode_into_std_write(value, bytes, standard());
+    let written = bincode::serde::encode_into_writer(value, Output::Memory(bytes), standard());
     debug_assert!(written.is_ok(), "serializing these types to memory cannot fail");
+}
+
+/// One type for both destinations, because `Serialize` is compiled again for each type of writer.
+enum Output<'a> {
+    Memory(&'a mut Vec<u8>),
+    Stream(&'a mut dyn Write),
+}
+
+impl Writer for Output<'_> {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
+        match self {
+            Self::Memory(all) => {
+                all.extend_from_slice(bytes);
+                Ok(())
+            }
+            Self::Stream(stream) => {
+                stream.write_all(bytes).map_err(|inner| EncodeError::Io { inner, index: 0 })
+            }
+        }
+    }
 }
 
 /// Decodes the output of [`encode`] from this or an older release. Rejects more than `LIMIT` bytes, and

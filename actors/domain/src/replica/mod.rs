@@ -68,6 +68,7 @@ pub mod security;
 pub mod shards;
 pub mod slots;
 pub mod snapshot;
+mod snapshot_executions;
 mod snapshot_parts;
 mod tasks;
 mod tenants;

@@ -36,7 +36,8 @@ use super::quotas::Quotas;
 use super::security::Security;
 use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
-use super::snapshot_parts::{read_part, read_part_if, write_part};
+use super::snapshot_executions::{read_executions, write_executions};
+use super::snapshot_parts::{BOUNDED_PARTS_SINCE, PART_BYTES, PartWriter, read_part, read_part_if};
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
@@ -46,7 +47,6 @@ use crate::configuration::Settings;
 use crate::execution::binding::Binding;
 use crate::execution::state::Execution;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
-use crate::planted::{self, Bug};
 use crate::quota::Quota;
 use crate::record::Hash;
 use crate::task::sealed::Sealed;
@@ -230,7 +230,7 @@ impl Replica {
     fn restore_after(header: Header, reader: &mut dyn Read) -> Result<Self, SnapshotError> {
         let tenants: Vec<Tenant> = read_part("snapshot tenants", reader)?;
         let (tasks, interned) = read_tasks(&header, reader)?;
-        let executions = read_executions(header.executions, &tasks, reader)?;
+        let executions = read_executions(header.format, header.executions, &tasks, reader)?;
         let publications = read_publications(header.publications, reader)?;
         let reopened = read_part("snapshot retries", reader)?;
         let workers: Vec<_> = read_part("snapshot workers", reader)?;
@@ -354,6 +354,10 @@ impl Snapshot {
     /// # Errors
     /// Any error from the writer.
     pub fn write_to(&self, writer: &mut dyn Write) -> io::Result<()> {
+        self.write_parts(&mut PartWriter::new(writer, self.format, PART_BYTES))
+    }
+
+    pub(super) fn write_parts(&self, writer: &mut PartWriter<'_>) -> io::Result<()> {
         let header = Header {
             logged: self.logged,
             turns: self.turns,
@@ -385,40 +389,44 @@ impl Snapshot {
             has_shards: !self.shards.is_empty(),
             deletions: self.deletions.clone(),
         };
-        write_part(&header, writer)?;
-        write_part(&self.tenants, writer)?;
+        writer.put(&header)?;
+        writer.put(&self.tenants)?;
         for chunk in self.tasks.chunks() {
-            write_part(&**chunk, writer)?;
+            writer.put(&**chunk)?;
         }
-        for execution in self.executions.values() {
-            write_part(self.with_item(execution).as_ref().unwrap_or(execution), writer)?;
+        if self.format >= BOUNDED_PARTS_SINCE {
+            write_executions(&self.executions, &self.tasks, writer)?;
+        } else {
+            for execution in self.executions.values() {
+                writer.put(self.with_item(execution).as_ref().unwrap_or(execution))?;
+            }
         }
         for publication in &self.publications {
-            write_part(publication, writer)?;
+            writer.put(publication)?;
         }
-        write_part(&self.reopened, writer)?;
-        write_part(&self.workers.iter().collect::<Vec<_>>(), writer)?;
-        write_part(&(&self.gone, &self.drained), writer)?;
-        write_part(&self.window, writer)?;
-        write_part(&self.bulks.iter().collect::<Vec<_>>(), writer)?;
-        write_part(&self.backfills.iter().collect::<Vec<_>>(), writer)?;
-        write_part(&self.calendars.to_snapshot(), writer)?;
-        write_part(&self.chains, writer)?;
-        write_part(&self.queue, writer)?;
-        self.queue.key_windows.iter().try_for_each(|window| write_part(window, writer))?;
-        write_part(&self.zone_data, writer)?;
+        writer.put(&self.reopened)?;
+        writer.put(&self.workers.iter().collect::<Vec<_>>())?;
+        writer.put(&(&self.gone, &self.drained))?;
+        writer.put(&self.window)?;
+        writer.put(&self.bulks.iter().collect::<Vec<_>>())?;
+        writer.put(&self.backfills.iter().collect::<Vec<_>>())?;
+        writer.put(&self.calendars.to_snapshot())?;
+        writer.put(&self.chains)?;
+        writer.put(&self.queue)?;
+        self.queue.key_windows.iter().try_for_each(|window| writer.put(window))?;
+        writer.put(&self.zone_data)?;
         if header.has_security {
-            write_part(&self.security, writer)?;
+            writer.put(&self.security)?;
         }
         if header.has_notifications {
-            write_part(&self.notifications, writer)?;
-            self.notifications.trackers.iter().try_for_each(|tracker| write_part(&tracker, writer))?;
+            writer.put(&self.notifications)?;
+            self.notifications.trackers.iter().try_for_each(|tracker| writer.put(&tracker))?;
         }
         if header.has_alerts {
-            write_part(&self.alerts, writer)?;
+            writer.put(&self.alerts)?;
         }
-        self.workflows.iter().try_for_each(|run| write_part(run, writer))?;
-        self.hooks.all.iter().try_for_each(|hook| write_part(&hook, writer))?;
+        self.workflows.iter().try_for_each(|run| writer.put(run))?;
+        self.hooks.all.iter().try_for_each(|hook| writer.put(&hook))?;
         self.timers.iter().try_for_each(|(task, pending)| write_timers(*task, pending, writer))?;
         if header.has_shards { self.shards.write_to(writer) } else { Ok(()) }
     }
@@ -488,10 +496,10 @@ fn read_hooks(count: u64, reader: &mut dyn Read) -> Result<Hooks, SnapshotError>
 }
 
 /// The parts have a fixed size, because the chunks in memory differ between replicas.
-fn write_timers(task: TaskKey, pending: &PendingTimers, writer: &mut dyn Write) -> io::Result<()> {
+fn write_timers(task: TaskKey, pending: &PendingTimers, writer: &mut PartWriter<'_>) -> io::Result<()> {
     let mut timers = pending.by_key().peekable();
     while timers.peek().is_some() {
-        write_part(&(task, Vec::from_iter(timers.by_ref().take(TIMERS_PER_PART))), writer)?;
+        writer.put(&(task, Vec::from_iter(timers.by_ref().take(TIMERS_PER_PART))))?;
     }
     Ok(())
 }
@@ -521,39 +529,6 @@ fn read_tasks(header: &Header, reader: &mut dyn Read) -> Result<(Slots, Interned
         chunks.push(chunk);
     }
     Ok((Slots::from_chunks(chunks), interned))
-}
-
-fn read_executions(
-    count: u64,
-    tasks: &Slots,
-    reader: &mut dyn Read,
-) -> Result<BTreeMap<ExecutionId, Arc<Execution>>, SnapshotError> {
-    let mut executions = BTreeMap::new();
-    let mut definitions = BTreeMap::new();
-    for _ in 0..count {
-        let mut execution: Execution = read_part("snapshot execution", reader)?;
-        share_with_task(&mut execution, tasks);
-        if execution.id.is_step() {
-            execution.binding = execution.binding.as_ref().map(Binding::without_large_item);
-            let shared = definitions.entry(execution.definition.digest());
-            execution.definition = shared.or_insert(execution.definition).clone();
-        }
-        if !planted::has(Bug::ForgetfulSnapshot) {
-            executions.insert(execution.id, Arc::new(execution));
-        }
-    }
-    Ok(executions)
-}
-
-/// Shares an execution's rules and definition with its task if they are equal.
-fn share_with_task(execution: &mut Execution, tasks: &Slots) {
-    let Some(task) = tasks.get(execution.slot) else { return };
-    if task.rules == execution.rules {
-        execution.rules = task.rules.clone();
-    }
-    if task.definition == execution.definition {
-        execution.definition = task.definition.clone();
-    }
 }
 
 fn read_notifications(header: &Header, reader: &mut dyn Read) -> Result<Notifications, SnapshotError> {

@@ -1,5 +1,8 @@
 //! The parts of a snapshot: each is a length and a validated encoding.
 //!
+//! From format 24, a long value continues over several parts, so neither side holds its whole encoding. Earlier formats have
+//! one part for each value.
+//!
 //! Invariant: a part of any length can be read.
 
 use std::io::{self, BufReader, Read, Write};
@@ -10,13 +13,62 @@ use serde::de::DeserializeOwned;
 use super::snapshot::SnapshotError;
 use crate::codec;
 
-/// A longer part is decoded while it is read.
-const PART_BYTES: usize = 1024 * 1024;
+/// The format version from which parts are bounded, and executions do not repeat their definitions.
+pub(super) const BOUNDED_PARTS_SINCE: u8 = 24;
+/// The longest part of those formats.
+pub(super) const PART_BYTES: usize = 1024 * 1024;
+/// The bit of a length which says that the value continues in the next part.
+pub(super) const CONTINUES: u64 = 1 << 63;
 
-pub(super) fn write_part<T: Serialize>(part: &T, writer: &mut dyn Write) -> io::Result<()> {
-    let bytes = codec::encode(part);
-    writer.write_all(&(bytes.len() as u64).to_be_bytes())?;
-    writer.write_all(&bytes)
+/// Writes values as parts.
+pub(super) struct PartWriter<'a> {
+    pub(super) stream: &'a mut dyn Write,
+    format: u8,
+    part_bytes: usize,
+    part: Vec<u8>,
+}
+
+impl<'a> PartWriter<'a> {
+    pub(super) fn new(stream: &'a mut dyn Write, format: u8, part_bytes: usize) -> Self {
+        Self { stream, format, part_bytes, part: Vec::new() }
+    }
+
+    pub(super) fn put<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
+        if self.format < BOUNDED_PARTS_SINCE {
+            self.part = codec::encode(value);
+        } else {
+            codec::encode_to(self.format, value, self)?;
+        }
+        self.end_part(0)
+    }
+
+    fn end_part(&mut self, flag: u64) -> io::Result<()> {
+        self.stream.write_all(&(self.part.len() as u64 | flag).to_be_bytes())?;
+        self.stream.write_all(&self.part)?;
+        self.part.clear();
+        Ok(())
+    }
+}
+
+impl Write for PartWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while self.part.len() + bytes.len() > self.part_bytes {
+            let (fitting, rest) = bytes.split_at(self.part_bytes - self.part.len());
+            self.part.extend_from_slice(fitting);
+            self.end_part(CONTINUES)?;
+            bytes = rest;
+        }
+        self.part.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Reads an optional part, which is written only if it is not empty.
@@ -47,13 +99,14 @@ pub(super) fn read_part<T: DeserializeOwned>(
 struct PartReader<'a> {
     part: io::Take<&'a mut dyn Read>,
     length: u64,
+    continues: bool,
     /// Why the bytes ended early. The decoder would report that as malformed data.
     failure: Option<SnapshotError>,
 }
 
 impl<'a> PartReader<'a> {
     fn open(reader: &'a mut dyn Read) -> io::Result<Self> {
-        let mut parts = Self { part: reader.take(0), length: 0, failure: None };
+        let mut parts = Self { part: reader.take(0), length: 0, continues: false, failure: None };
         parts.begin_part()?;
         Ok(parts)
     }
@@ -61,14 +114,16 @@ impl<'a> PartReader<'a> {
     fn begin_part(&mut self) -> io::Result<()> {
         let mut prefix = [0_u8; 8];
         self.part.get_mut().read_exact(&mut prefix)?;
-        self.length = u64::from_be_bytes(prefix);
+        let prefix = u64::from_be_bytes(prefix);
+        self.length = prefix & !CONTINUES;
+        self.continues = prefix & CONTINUES != 0;
         self.part.set_limit(self.length);
         Ok(())
     }
 
     /// All bytes, if they are few: a slice is decoded faster than a stream.
     fn read_short(&mut self) -> io::Result<Option<Vec<u8>>> {
-        if self.length > PART_BYTES as u64 {
+        if self.continues || self.length > PART_BYTES as u64 {
             return Ok(None);
         }
         let mut bytes = vec![0; self.length as usize];
@@ -77,6 +132,9 @@ impl<'a> PartReader<'a> {
     }
 
     fn read_some(&mut self, buffer: &mut [u8]) -> Result<usize, SnapshotError> {
+        while self.continues && self.part.limit() == 0 {
+            self.begin_part()?;
+        }
         match self.part.read(buffer)? {
             0 if self.part.limit() > 0 && !buffer.is_empty() => Err(SnapshotError::PartTooLong(self.length)),
             read => Ok(read),
@@ -103,7 +161,7 @@ mod tests {
     fn a_part_beyond_the_limit_of_earlier_releases_is_read() {
         let items = vec![Sealed::in_clear(vec![7; PART_BYTES]); SNAPSHOT_PART_BYTES_MAX / PART_BYTES + 1];
         let mut bytes = Vec::new();
-        write_part(&items, &mut bytes).expect("memory");
+        PartWriter::new(&mut bytes, codec::OLDEST, PART_BYTES).put(&items).expect("memory");
 
         assert!(read_part::<Vec<Sealed>>("items", &mut &bytes[..]).expect("readable") == items);
         let truncated = read_part::<Vec<Sealed>>("items", &mut &bytes[..3 * PART_BYTES]);

@@ -16,8 +16,8 @@ mod residency;
 use std::sync::Arc;
 
 pub use self::event::{ShardEvent, ShardFact};
-pub(crate) use self::parts::compress_state;
 pub use self::parts::decompress_part;
+pub(crate) use self::parts::{StateReader, StateWriter};
 pub use self::request::{CopiedRecord, Manifest, RelayedEnd, ShardRejection, ShardRequest, ShardStep};
 pub use self::residency::{
     Arrival, ArrivalStatus, DepartedAttempt, Departure, Location, MoveFailure, Place, Residency,

@@ -105,7 +105,8 @@ impl fmt::Debug for Sealed {
 
 impl PartialEq for Sealed {
     fn eq(&self, other: &Self) -> bool {
-        self.view() == other.view()
+        Arc::ptr_eq(&self.envelope, &other.envelope) && self.place == other.place
+            || self.view() == other.view()
     }
 }
 

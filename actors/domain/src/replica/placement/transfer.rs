@@ -1,5 +1,7 @@
 //! Copies one tenant's part of the queue to another cluster's, and suspends an imported tenant.
 
+use std::sync::Arc;
+
 use super::limits::LimitState;
 use super::queue::Queue;
 use crate::execution::state::{Execution, Stage};
@@ -12,7 +14,7 @@ impl Queue {
         &mut self,
         source: &Self,
         transfer: Transfer,
-        executions: &[Execution],
+        executions: &[Arc<Execution>],
     ) {
         for ((tenant, queue), until) in transfer.entries(&source.attended) {
             self.attend(tenant, &queue, until);

@@ -120,8 +120,7 @@ impl Replica {
     }
 
     fn install_tenant(&mut self, name: &str, number: TenantId, slots: &[Range<u32>], log_index: u64) {
-        let staged =
-            || Self::restore_extracted(&mut self.shards.staged_bytes(number).as_slice()).ok().map(Arc::new);
+        let staged = || Self::restore_extracted(&mut self.shards.staged_state(number)).ok().map(Arc::new);
         let state = self.shards.frozen.get(&number).cloned().or_else(staged);
         self.shards.forget(number);
         // The parts are missing in a fold over a log from which the tenant was erased.
@@ -132,7 +131,13 @@ impl Replica {
             Arc::make_mut(&mut state).rewind_instants(to, from.since(to));
         }
         let transfer = Transfer { from: EXTRACTED, to: number, log_index };
-        self.transfer(&state, transfer, slots.iter().cloned().flatten());
+        // Executions that nothing else refers to are changed in place, so they are never in memory twice.
+        let executions = match Arc::get_mut(&mut state) {
+            Some(state) => std::mem::take(&mut state.executions),
+            None => state.executions.clone(),
+        };
+        let own = executions.into_values().filter(|open| open.tenant == EXTRACTED);
+        self.transfer(&state, own.collect(), transfer, slots.iter().cloned().flatten());
         let installed = self.index.after(number, None).filter_map(|slot| self.tasks.get(slot));
         installed.for_each(|task| self.bloom_index.put(task));
         // The leader replans all tasks if these were planned with older time zone data.

@@ -10,14 +10,14 @@ mod target;
 mod transfer;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::sync::Arc;
 
 pub use self::transfer::EXTRACTED;
 pub(super) use self::transfer::Transfer;
 use super::apply::ApplyContext;
 use super::snapshot::SnapshotError;
-use super::snapshot_parts::{read_part, write_part};
+use super::snapshot_parts::{PartWriter, read_part};
 use super::{CLUSTER_TENANT, Replica};
 use crate::codec::Since;
 use crate::event::Event;
@@ -27,7 +27,7 @@ use crate::record::ChainHead;
 use crate::response::{Accepted, Rejection};
 use crate::shard::{
     self, ArrivalStatus, Departure, Location, Place, Residency, ShardEvent, ShardFact, ShardRejection,
-    ShardRequest, ShardStep, original_of,
+    ShardRequest, ShardStep, StateReader, original_of,
 };
 use crate::task::sealed::Sealed;
 
@@ -72,14 +72,14 @@ impl Shards {
         self.staged.remove(&tenant);
     }
 
-    pub(super) fn write_to(&self, writer: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn write_to(&self, writer: &mut PartWriter<'_>) -> io::Result<()> {
         let frozen: Vec<TenantId> = self.frozen.keys().copied().collect();
         let staged: Vec<TenantId> =
             self.staged.iter().flat_map(|(tenant, parts)| parts.iter().map(|_| *tenant)).collect();
-        write_part(&(&self.residencies, &self.copied, &self.former_shards), writer)?;
-        write_part(&(frozen, staged), writer)?;
-        self.frozen.values().try_for_each(|state| state.freeze().write_to(writer))?;
-        self.staged.values().flatten().try_for_each(|part| write_part(part, writer))
+        writer.put(&(&self.residencies, &self.copied, &self.former_shards))?;
+        writer.put(&(frozen, staged))?;
+        self.frozen.values().try_for_each(|state| state.freeze().write_to(writer.stream))?;
+        self.staged.values().flatten().try_for_each(|part| writer.put(part))
     }
 
     pub(super) fn restore(reader: &mut dyn Read) -> Result<Self, SnapshotError> {
@@ -95,12 +95,8 @@ impl Shards {
         Ok(shards)
     }
 
-    fn staged_bytes(&self, tenant: TenantId) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        for part in self.staged.get(&tenant).into_iter().flatten() {
-            bytes.extend_from_slice(&shard::decompress_part(part));
-        }
-        bytes
+    fn staged_state(&self, tenant: TenantId) -> StateReader<'_> {
+        StateReader::new(self.staged.get(&tenant).map_or(&[], Vec::as_slice))
     }
 
     fn staged_parts(&self, tenant: TenantId) -> u32 {

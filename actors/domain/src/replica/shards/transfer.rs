@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use crate::execution::state::Execution;
 use crate::identifier::TenantId;
-use crate::record::{ChainHead, Hash};
+use crate::record::ChainHead;
 use crate::replica::Replica;
 use crate::replica::backfills::Backfill;
 use crate::replica::bulk::Bulk;
-use crate::shard::{Manifest, compress_state};
+use crate::shard::{Manifest, StateWriter};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
@@ -63,20 +63,26 @@ impl Replica {
             ..Self::default()
         };
         alone.add_tenant(EXTRACTED, &self.tenant_name(tenant).cloned().unwrap_or_default());
-        alone.transfer(self, Transfer { from: tenant, to: EXTRACTED, log_index: 0 }, 0..);
+        let own = self.executions.values().filter(|open| open.tenant == tenant);
+        alone.transfer(
+            self,
+            own.cloned().collect(),
+            Transfer { from: tenant, to: EXTRACTED, log_index: 0 },
+            0..,
+        );
         alone
     }
 
     /// Encodes a replica from [`Replica::extract`], whose tenant's hash chain ended at `head`.
     #[must_use]
     pub fn to_parts(&self, head: ChainHead) -> (Manifest, Vec<Sealed>) {
-        let mut bytes = Vec::new();
-        let written = self.freeze().write_to(&mut bytes);
+        let mut writer = StateWriter::new();
+        let written = self.freeze().write_to(&mut writer);
         debug_assert!(written.is_ok(), "writing to memory cannot fail");
-        let parts = compress_state(&bytes);
+        let (digest, parts) = writer.finish();
         let manifest = Manifest {
             head,
-            digest: Hash::of(&bytes),
+            digest,
             parts: u32::try_from(parts.len()).unwrap_or(u32::MAX),
             format: self.format,
             logged: self.logged,
@@ -85,7 +91,13 @@ impl Replica {
         (manifest, parts)
     }
 
-    pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer, slots: impl Iterator<Item = u32>) {
+    pub(super) fn transfer(
+        &mut self,
+        source: &Self,
+        executions: Vec<Arc<Execution>>,
+        transfer: Transfer,
+        slots: impl Iterator<Item = u32>,
+    ) {
         // There is no `..`, so that a new field does not compile until it is copied or listed as not needing it.
         let Self {
             window,
@@ -142,7 +154,7 @@ impl Replica {
         let tenant = transfer.to;
         self.transfer_tasks(source, transfer, slots);
         self.transfer_agents(source, transfer);
-        self.transfer_executions(source, transfer);
+        self.transfer_executions(source, executions, transfer);
         for (id, bulk) in bulks.iter().filter(|(_, bulk)| bulk.tenant == transfer.from) {
             self.bulks.insert(*id, Bulk { tenant, ..bulk.clone() });
         }
@@ -182,11 +194,14 @@ impl Replica {
     }
 
     /// An attempt keeps its holder. Incarnations are unique, so no worker of another cluster mistakes it for its own.
-    fn transfer_executions(&mut self, source: &Self, transfer: Transfer) {
-        let own = source.executions.values().filter(|open| open.tenant == transfer.from);
-        let mut executions: Vec<Execution> = own.map(|open| (**open).clone()).collect();
+    fn transfer_executions(
+        &mut self,
+        source: &Self,
+        mut executions: Vec<Arc<Execution>>,
+        transfer: Transfer,
+    ) {
         executions.sort_by_key(|open| open.turn);
-        for open in &mut executions {
+        for open in executions.iter_mut().map(Arc::make_mut) {
             self.turns += 1;
             open.turn = self.turns;
             open.tenant = transfer.to;
@@ -203,7 +218,7 @@ impl Replica {
             self.timers.opened(&open);
             self.backlogs.opened(&open, open.slot != NO_SLOT);
             self.quotas.opened(&open);
-            self.executions.insert(open.id, Arc::new(open));
+            self.executions.insert(open.id, open);
         }
     }
 }

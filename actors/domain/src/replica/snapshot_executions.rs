@@ -1,0 +1,174 @@
+//! The open executions in a snapshot.
+//!
+//! From format 24, an execution has its rules and its definition only if they differ from the expected ones: the last that were
+//! written for the same version and step of its task, or else the task's own. They are compared by value, because replicas
+//! differ in what they share in memory.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::sync::{Arc, LazyLock};
+
+use serde::{Deserialize, Serialize};
+
+use super::slots::Slots;
+use super::snapshot::SnapshotError;
+use super::snapshot_parts::{BOUNDED_PARTS_SINCE, PartWriter, read_part};
+use crate::codec::CodecError;
+use crate::execution::binding::Binding;
+use crate::execution::state::{CancelCause, Execution, Occurrence, Stage};
+use crate::identifier::{ExecutionId, TaskId, TenantId};
+use crate::planted::{self, Bug};
+use crate::task::action::{Action, Operation};
+use crate::task::decide::OpenExecutions;
+use crate::task::definition::Definition;
+use crate::task::rules::Rules;
+use crate::task::sealed::Sealed;
+use crate::task::trigger::Trigger;
+use crate::timestamp::Timestamp;
+
+const WHAT: &str = "snapshot execution";
+
+/// An execution without its rules and definition. It does not compile if it lacks a field.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Execution")]
+struct Bare {
+    id: ExecutionId,
+    task: TaskId,
+    slot: u32,
+    tenant: TenantId,
+    task_version: u32,
+    occurrence: Occurrence,
+    scheduled_at: Timestamp,
+    fired_at: Timestamp,
+    queued_at: Timestamp,
+    log_index: u64,
+    correlation_id: Arc<str>,
+    #[serde(skip, default = "no_rules")]
+    rules: Arc<Rules>,
+    #[serde(skip, default = "no_definition")]
+    definition: Sealed,
+    priority: u8,
+    turn: u64,
+    stage: Stage,
+    attempts: u32,
+    failures: u32,
+    cancelling: Option<CancelCause>,
+    retry_items: Option<Sealed>,
+    cause: Option<Sealed>,
+    requested_by: Option<Arc<str>>,
+    losses: u32,
+    binding: Option<Arc<Binding>>,
+}
+
+/// Stands in for the rules and the definition while an execution is decoded.
+static PLACEHOLDER: LazyLock<(Arc<Rules>, Sealed)> = LazyLock::new(|| {
+    let action = Action::Builtin { operation: Operation::Noop, parameters: None };
+    let definition = Definition::new("", Trigger::Manual, action);
+    (Arc::new(Rules::of(&definition)), Sealed::definition(&definition))
+});
+
+fn no_rules() -> Arc<Rules> {
+    PLACEHOLDER.0.clone()
+}
+
+fn no_definition() -> Sealed {
+    PLACEHOLDER.1.clone()
+}
+
+#[derive(Serialize)]
+struct BorrowedPart<'a>(#[serde(with = "Bare")] &'a Execution, Option<&'a Rules>, Option<&'a Sealed>);
+
+#[derive(Deserialize)]
+struct Part(#[serde(with = "Bare")] Execution, Option<Arc<Rules>>, Option<Sealed>);
+
+/// A task, its version and a step.
+type Source = (TaskId, u32, Option<u16>);
+
+/// The rules and definitions that the next executions are expected to have.
+struct Expected<'a> {
+    tasks: &'a Slots,
+    written: BTreeMap<Source, (Arc<Rules>, Sealed)>,
+}
+
+impl Expected<'_> {
+    fn of(&self, open: &Execution) -> (Option<&Arc<Rules>>, Option<&Sealed>) {
+        match self.written.get(&source_of(open)) {
+            Some((rules, definition)) => (Some(rules), Some(definition)),
+            None => self.tasks.get(open.slot).map(|task| (&task.rules, &task.definition)).unzip(),
+        }
+    }
+
+    fn note(&mut self, open: &Execution) {
+        self.written.insert(source_of(open), (open.rules.clone(), open.definition.clone()));
+    }
+
+    /// The rules and the definition of an execution, each if it is not the expected one.
+    fn differences<'e>(&self, open: &'e Execution) -> BorrowedPart<'e> {
+        let (rules, definition) = self.of(open);
+        let rules = (rules != Some(&open.rules)).then_some(&*open.rules);
+        BorrowedPart(open, rules, (definition != Some(&open.definition)).then_some(&open.definition))
+    }
+}
+
+fn source_of(open: &Execution) -> Source {
+    let step = if let Occurrence::Step { step, .. } = open.occurrence { Some(step) } else { None };
+    (open.task, open.task_version, step)
+}
+
+pub(super) fn write_executions(
+    all: &OpenExecutions,
+    tasks: &Slots,
+    writer: &mut PartWriter<'_>,
+) -> io::Result<()> {
+    let mut expected = Expected { tasks, written: BTreeMap::new() };
+    for open in all.values() {
+        let part = expected.differences(open);
+        writer.put(&part)?;
+        if part.1.is_some() || part.2.is_some() {
+            expected.note(open);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn read_executions(
+    format: u8,
+    count: u64,
+    tasks: &Slots,
+    reader: &mut dyn Read,
+) -> Result<OpenExecutions, SnapshotError> {
+    let mut all = BTreeMap::new();
+    let mut expected = Expected { tasks, written: BTreeMap::new() };
+    for _ in 0..count {
+        let Part(mut open, rules, definition) = if format >= BOUNDED_PARTS_SINCE {
+            read_part(WHAT, reader)?
+        } else {
+            read_whole(&expected, reader)?
+        };
+
+        let differs = rules.is_some() || definition.is_some();
+        let (usual_rules, usual_definition) = expected.of(&open);
+        let missing = || CodecError::Malformed { what: WHAT, detail: "it has no definition".into() };
+        open.rules = rules.or_else(|| usual_rules.cloned()).ok_or_else(missing)?;
+        open.definition = definition.or_else(|| usual_definition.cloned()).ok_or_else(missing)?;
+        if differs {
+            expected.note(&open);
+        }
+
+        if !planted::has(Bug::ForgetfulSnapshot) {
+            all.insert(open.id, Arc::new(open));
+        }
+    }
+    Ok(all)
+}
+
+/// Reads an execution of an earlier format, so that it shares what it repeats.
+fn read_whole(expected: &Expected<'_>, reader: &mut dyn Read) -> Result<Part, SnapshotError> {
+    let mut open: Execution = read_part(WHAT, reader)?;
+    open.binding = open.binding.as_ref().map(Binding::without_large_item);
+
+    let BorrowedPart(_, rules, definition) = expected.differences(&open);
+    let rules = rules.map(|_| open.rules.clone());
+    let definition = definition.cloned();
+    Ok(Part(open, rules, definition))
+}
