@@ -27,7 +27,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 59] = [
+    pub const ALL: [(&str, Self); 61] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -64,6 +64,8 @@ impl Plant {
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
         ("unrecorded-test-results", Self::Program(Bug::UnrecordedTestResults)),
         ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
+        ("leaked-account", Self::Program(Bug::LeakedAccount)),
+        ("ignored-memory-limit", Self::Program(Bug::IgnoredMemoryLimit)),
         ("replaced-bound-attempt", Self::Program(Bug::ReplacedBoundAttempt)),
         ("overlapping-batches", Self::Program(Bug::OverlappingBatches)),
         ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),

@@ -283,6 +283,18 @@ fn steps_that_ignore_the_quota_are_found() {
 
 #[test]
 #[ignore = "long"]
+fn an_account_that_keeps_ended_executions_is_found() {
+    check_found(Plant::Program(Bug::LeakedAccount), Profile::Workflows, 1, &["accounts"]);
+}
+
+#[test]
+#[ignore = "long"]
+fn work_beyond_the_memory_limit_is_found() {
+    check_found(Plant::Program(Bug::IgnoredMemoryLimit), Profile::Workflows, 1, &["memory"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn test_results_that_are_not_recorded_are_found() {
     check_found(Plant::Program(Bug::UnrecordedTestResults), Profile::Workflows, 1, &["tests-recorded"]);
 }

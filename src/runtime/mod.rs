@@ -16,6 +16,7 @@ mod failure_log;
 mod host;
 mod key_server;
 mod keys;
+mod memory;
 mod modes;
 mod observer;
 mod ping_keys;

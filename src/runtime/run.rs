@@ -460,6 +460,7 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(count_outcomes(machine.clone(), metrics.clone()));
     actix_web::rt::spawn(trace_executions(machine.clone(), spans, metrics.clone()));
     actix_web::rt::spawn(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
+    actix_web::rt::spawn(super::memory::keep_limits_current(node));
     sample_raft_on_scrape(node.group.clone(), &metrics);
     actix_web::rt::spawn(sample_gauges(machine, projections, metrics));
 }
@@ -558,6 +559,7 @@ async fn sample_gauges(machine: Arc<Machine>, projections: Projections, metrics:
             metrics.breakers_are(replica.queue().breakers().map(|(_, _, known)| known.state.name()));
             metrics.notifications.sample(replica.notifications());
             metrics.monitors.sample(replica);
+            metrics.memory.sample(replica);
             metrics.agents.sample(replica);
         });
         metrics.read_model_lag.set(projections.lag());

@@ -4,8 +4,10 @@ use serde_json::json;
 
 use crate::harness::api::{items, text};
 use crate::harness::cluster::Cluster;
-use crate::harness::definitions::{await_status, execution, manual, noop, run, with};
+use crate::harness::definitions::{await_status, cancel, execution, manual, noop, run, with};
 use crate::harness::program::run_cli;
+use crate::harness::target::Target;
+use crate::harness::wait::until;
 
 #[test]
 fn a_tenant_cannot_exceed_its_quota_and_can_read_its_usage() {
@@ -56,4 +58,40 @@ fn a_tenant_over_its_storage_quota_cannot_create_tasks_but_existing_ones_run() {
         refused.status == 422 && refused.body.contains("stored_bytes")
     });
     await_status(&api, &run(&api, &task), "succeeded");
+}
+
+#[test]
+fn a_tenant_at_its_memory_limit_is_refused_and_notified_until_its_jobs_end() {
+    let cluster = Cluster::start(1);
+    let api = cluster.any();
+    let receiver = Target::start();
+    let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } });
+    api.send("PUT", "/api/notifications/team", &[], Some(&rule.to_string())).expect(201);
+    let is_notified = |event: &str| receiver.calls().iter().any(|call| call.body.contains(event));
+    until("a limit is derived", || api.get("/api/cluster/memory")["cluster_bytes"].is_u64());
+    run_cli(&api, &["quota", "memory", "--tenant-bytes", "1MiB"], None).expect(0);
+
+    let task = api.create_id(&json!({
+        "name": "job", "trigger": manual(), "overlap": "allow", "action": { "type": "queue", "queue": "jobs" },
+        "parameters": { "text": { "type": "string" } },
+    }));
+    let body = json!({ "parameters": { "text": "x".repeat(60_000) } }).to_string();
+    let path = format!("/api/scheduled-tasks/{task}/run");
+    let start = |key: u32| api.send("POST", &path, &[("Idempotency-Key", &key.to_string())], Some(&body));
+    let jobs: Vec<String> = (0..18).map(|key| text(&start(key).json(), "id")).collect();
+
+    assert_eq!(start(18).expect(422)["code"], "quota_reached");
+    assert_eq!(text(&start(0).json(), "id"), jobs[0], "a repeated request gets its first response");
+    let status = run_cli(&api, &["status", "--output", "json"], None).expect(0).json();
+    assert!(status["memory"]["used_bytes"].as_u64() > Some(1 << 20), "{status}");
+    assert!(status["cluster"]["warnings"].to_string().contains("quota memory"), "{status}");
+    until("the incident opens", || is_notified("MemoryHigh"));
+
+    let theirs = api.with_token(&cluster.mint("bob", "globex", &["admin"]));
+    theirs.create(&noop("unaffected", &manual()));
+    assert!(!theirs.get("/api/cluster/memory").to_string().contains("acme"));
+
+    jobs.iter().for_each(|job| cancel(&api, job));
+    until("the incident ends", || is_notified("MemoryRecovered"));
+    assert_eq!(start(18).json()["status"], "queued");
 }

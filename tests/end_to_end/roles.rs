@@ -164,6 +164,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("GET", "/api/limits/{kind}/{name}", "viewer", 404, ""),
     ("DELETE", "/api/limits/{kind}/{name}", "admin", 404, ""),
     ("PUT", "/api/limits/{kind}/{name}", "admin", 201, r#"{"max_concurrent": 9}"#),
+    ("GET", "/api/cluster/memory", ANYBODY, 200, ""),
+    ("PUT", "/api/cluster/memory", "cluster-admin", 403, r#"{"enforced": true}"#),
     ("GET", "/api/quotas", ANYBODY, 200, ""),
     ("PUT", "/api/quotas/{name}", "cluster-admin", 403, r#"{"tasks": 9}"#),
     ("DELETE", "/api/quotas/{name}", "cluster-admin", 403, ""),

@@ -73,6 +73,18 @@ impl<T: Clone> ChunkedList<T> {
         Some(item)
     }
 
+    /// Removes the items that are not kept, and shows each to `removed`. A chunk without any stays shared.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&T) -> bool, mut removed: impl FnMut(&T)) {
+        for chunk in self.0.iter_mut().filter(|chunk| !chunk.iter().all(&is_kept)) {
+            let chunk = Arc::make_mut(chunk);
+            chunk.extract_if(.., |item| !is_kept(item)).for_each(|item| removed(&item));
+            if chunk.capacity() > chunk.len() + 2 * GROWTH {
+                *chunk = chunk.to_vec();
+            }
+        }
+        self.0.retain(|chunk| !chunk.is_empty());
+    }
+
     /// The chunk and the offset in it. The position after all items is in the last chunk.
     fn position(&self, is_before: impl Fn(&T) -> bool) -> (usize, usize) {
         let Some((_, earlier)) = self.0.split_last() else { return (0, 0) };

@@ -458,6 +458,8 @@ pub enum Request {
     RecordTests(Box<crate::test_history::TestRecordPart>, Since<23>),
     /// Records why these executions, and the others in their lines, are queued.
     NoteWaits(Vec<ExecutionId>, Since<23>),
+    /// A request about memory limits.
+    Memory(crate::memory::MemoryRequest, Since<24>),
 }
 
 /// An override of one future occurrence.

@@ -48,6 +48,7 @@ pub mod incident;
 pub mod json;
 pub mod legal_hold;
 pub mod limits;
+pub mod memory;
 pub mod monitor;
 pub mod notification;
 pub mod planted;

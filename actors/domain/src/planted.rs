@@ -123,6 +123,10 @@ pub enum Bug {
     UndetectedDeadlock,
     /// The test results of an attempt that is not retried are not recorded.
     UnrecordedTestResults,
+    /// An execution that has ended stays in its tenant's memory account.
+    LeakedAccount,
+    /// A tenant at its memory limit accepts new work.
+    IgnoredMemoryLimit,
 }
 
 #[cfg(feature = "planted")]

@@ -472,6 +472,9 @@ pub enum Rejection {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// A memory limit is reached. The request may be repeated with the same idempotency key.
+    #[error("the memory limit is reached: {0}; retry when work has ended, or see `escapement quota memory`")]
+    MemoryFull(crate::memory::MemoryPressure, Since<24>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

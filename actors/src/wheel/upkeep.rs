@@ -147,7 +147,7 @@ impl Upkeep {
         let commands = now.minus(COMMAND_WINDOW);
         let keys = now.minus(IDEMPOTENCY_WINDOW);
         // The state expires nothing until it has seen enough of these ticks.
-        replica.window().oldest().map(|_| Request::AdvanceWindow { commands, keys })
+        (!replica.window().is_empty()).then_some(Request::AdvanceWindow { commands, keys })
     }
 
     /// Returns the next deadline that no event announces.

@@ -125,7 +125,7 @@ impl VirtualLeader {
     /// Moves the time forward, and proposes what is due by then.
     pub fn advance(&mut self, now: Timestamp) {
         self.now = self.now.max(now);
-        if self.now >= self.next_window_tick && self.replica.window().oldest().is_some() {
+        if self.now >= self.next_window_tick && !self.replica.window().is_empty() {
             self.next_window_tick = self.now.plus(WINDOW_TICK);
             let (commands, keys) = (self.now.minus(COMMAND_WINDOW), self.now.minus(IDEMPOTENCY_WINDOW));
             self.propose(Request::AdvanceWindow { commands, keys });

@@ -199,6 +199,8 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(quotas::list, token_with_either(Read, ManageCluster)),
     operation!(quotas::put, token(ManageCluster, Closed)),
     operation!(quotas::delete, token(ManageCluster, Closed)),
+    operation!(quotas::get_memory, token_with_either(Read, ManageCluster)),
+    operation!(quotas::put_memory, token(ManageCluster, Closed)),
     operation!(tenant_moves::start, token(ManageCluster, Closed)),
     operation!(tenant_moves::get, token(ManageCluster, Closed)),
     operation!(tenant_moves::abort, token(ManageCluster, Closed)),

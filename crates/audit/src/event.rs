@@ -82,6 +82,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
             "bytes": part.content.as_ref().map_or(0, escapement_domain::task::sealed::Sealed::size),
         }),
         Event::Change(event, _) => super::change::change_data(event),
+        Event::Memory(event, _) => super::placement::memory_data(event),
         Event::WaitNoted(note, _) => super::change::wait_data(note),
         Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),

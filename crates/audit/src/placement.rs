@@ -2,6 +2,7 @@
 
 use escapement_domain::configuration::SettingChange;
 use escapement_domain::event::PlacementEvent;
+use escapement_domain::memory::MemoryEvent;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use serde_json::{Value, json};
 
@@ -65,6 +66,24 @@ pub(crate) fn placement_data(event: &PlacementEvent) -> Value {
         PlacementEvent::BreakerClosed { target, execution } => {
             json!({ "breaker": target, "execution_id": execution.map(|execution| execution.to_string()) })
         }
+    }
+}
+
+pub(super) fn memory_data(event: &MemoryEvent) -> Value {
+    match event {
+        MemoryEvent::LimitsSet { settings, limits, node } => json!({
+            "enforced": settings.is_enforced,
+            "cluster_bytes": limits.cluster_bytes,
+            "tenant_bytes": limits.tenant_bytes,
+            "node": node.map(|(node, _)| node.0),
+            "node_bytes": node.and_then(|(_, bytes)| bytes),
+        }),
+        MemoryEvent::High(pressure) => json!({
+            "account": if pressure.is_cluster { "cluster" } else { "tenant" },
+            "used_bytes": pressure.used_bytes,
+            "limit_bytes": pressure.limit_bytes,
+        }),
+        _ => json!({}),
     }
 }
 

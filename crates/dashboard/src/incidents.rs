@@ -71,6 +71,7 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Agent(_) => "Agent offline".into(),
         Kind::Duplicate(_) => "Agent started twice".into(),
         Kind::Blocked(_) => "Agent cannot start work".into(),
+        Kind::Memory(_) => "Near the memory limit".into(),
         Kind::Shard(_) => "Shard silent since a cold start".into(),
         Kind::Unreachable(_) => "Attempt out of contact".into(),
     }

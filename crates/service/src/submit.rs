@@ -62,6 +62,14 @@ impl Service {
         intent: Intent,
     ) -> Result<Committed, ServiceError> {
         let client = self.client(caller, idempotency);
+        if self.memory_refusal(&client, &intent).is_some() {
+            // This node may not yet have applied an earlier try with the same key, or the end of other work.
+            self.barrier().await?;
+            if let Some(rejection) = self.memory_refusal(&client, &intent) {
+                return Err(rejection.into());
+            }
+        }
+
         let response = match self.shard_settings() {
             None => self.deps.leader.submit(Submission { client, intent }).await?,
             Some(_) => Box::pin(self.shard_service().submit_on_shard(Submission { client, intent })).await?,

@@ -9,6 +9,7 @@ mod correlation;
 mod damage;
 pub mod keepalive;
 mod logging;
+mod memory;
 mod metrics;
 mod monitors;
 mod notifications;

@@ -22,6 +22,7 @@ use prometheus_client::registry::Registry;
 
 use super::agents::AgentMetrics;
 use super::damage::DamageMetrics;
+use super::memory::MemoryMetrics;
 use super::monitors::MonitorMetrics;
 use super::notifications::NotificationMetrics;
 
@@ -97,10 +98,10 @@ struct BreakerLabels {
     state: &'static str,
 }
 
-/// The labels of the disk usage gauge.
+/// The labels of the gauges of disk and memory usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct KindLabels {
-    kind: &'static str,
+pub(crate) struct KindLabels {
+    pub(crate) kind: &'static str,
 }
 
 /// The labels of the HTTP requests' counter.
@@ -181,6 +182,8 @@ pub struct Metrics {
     pub agents: AgentMetrics,
     /// Metrics of monitors.
     pub monitors: MonitorMetrics,
+    /// Metrics of the memory accounts.
+    pub memory: MemoryMetrics,
     disk_used: Family<KindLabels, Gauge<u64, AtomicU64>>,
     executions: Family<OutcomeLabels, Counter>,
     spans: Family<SpanLabels, Counter>,
@@ -249,6 +252,7 @@ impl Metrics {
             notifications: NotificationMetrics::default(),
             agents: AgentMetrics::default(),
             monitors: MonitorMetrics::default(),
+            memory: MemoryMetrics::default(),
             disk_used: Family::default(),
             executions: Family::default(),
             spans: Family::default(),
@@ -309,6 +313,7 @@ impl Metrics {
         self.damage.register(registry);
         self.notifications.register(registry);
         self.monitors.register(registry);
+        self.memory.register(registry);
         self.agents.register(registry);
         registry.register("spans", "Trace spans, exported or dropped", self.spans.clone());
         registry.register("retries", "Failed attempts that are retried", self.retries.clone());

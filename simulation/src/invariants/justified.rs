@@ -208,8 +208,8 @@ impl ReasonChecker {
                 overlap == Overlap::QueueOne && task.competing().any(|rival| rival.held)
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
-            // The invariant *quota* judges it.
-            SkipReason::QuotaReached { .. } => true,
+            // The invariants *quota* and *memory* judge them.
+            SkipReason::QuotaReached { .. } | SkipReason::MemoryFull(_) => true,
             SkipReason::OwnerDisabled { .. }
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }

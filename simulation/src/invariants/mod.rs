@@ -1,7 +1,8 @@
 //! The invariants of every simulation run, one per file, checked from outside the nodes.
 //!
-//! They read the records, the clients and the witness, never a node. Four more need the nodes and are checked
-//! during the run: *agreement* (equal records and states at equal entries), *convergence* (after healing,
+//! They read the records, the clients and the witness, never a node. Five more need the nodes and are checked
+//! during the run: *agreement* (equal records and states at equal entries), *accounts* (a snapshot has the memory
+//! usage that was counted), *convergence* (after healing,
 //! everything is settled, drained and equal within a bound), *histories* (every event log verifies and
 //! matches the observed records, and every read model is its fold) and *stopped* (no node stops without a
 //! reason).

@@ -246,6 +246,7 @@ impl World {
             tokio::task::spawn_local(workflow_clients::operate(self.clone()));
             tokio::task::spawn_local(workflow_clients::approve(self.clone()));
             tokio::task::spawn_local(workflow_clients::set_quotas(self.clone()));
+            tokio::task::spawn_local(workflow_clients::limit_memory(self.clone()));
         }
         if self.settings.profile == Profile::Timers {
             tokio::task::spawn_local(timer_clients::operate(self.clone()));

@@ -103,6 +103,21 @@ fn backfill_ms(state: &Replica, task: &Task) -> u64 {
     runs.sum::<u64>() * steps.map(|step| longest_ms(&step)).sum::<u64>()
 }
 
+/// A node that starts from a snapshot counts its accounts afresh, and must decide as the others do.
+fn miscounted_account(state: &Replica) -> Option<String> {
+    let mut bytes = Vec::new();
+    state.freeze().write_to(&mut bytes).ok()?;
+    let restored = match Replica::restore(&mut bytes.as_slice()) {
+        Ok(restored) => restored,
+        Err(error) => return Some(error.to_string()),
+    };
+
+    state.tenants().iter().find_map(|tenant| {
+        let [counted, held] = [state, &restored].map(|it| it.memory_usage(it.tenant_number(&tenant.name)));
+        (counted != held).then(|| format!("{} holds {held:?}, but {counted:?} is counted", tenant.name))
+    })
+}
+
 impl World {
     fn members(&self) -> Vec<(NodeId, Option<NodeHandles>)> {
         let hosts = self.hosts.borrow();
@@ -126,7 +141,9 @@ impl World {
                 ));
             }
         }
+        let miscounted = miscounted_account(ledger.state());
         drop(ledger);
+        miscounted.into_iter().for_each(|detail| self.violate("accounts", detail));
         wrong.into_iter().for_each(|detail| self.violate("agreement", detail));
     }
 

@@ -1,11 +1,12 @@
 //! The clients of the profile `workflows`: an operator who runs, changes, cancels and retries workflows, an
-//! approver, and an administrator who sets quotas.
+//! approver, and an administrator who sets quotas and memory limits.
 
 use std::rc::Rc;
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::memory::MemorySettings;
 use escapement_domain::quota::Quota;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::rules::Requirement;
@@ -82,6 +83,36 @@ pub(super) async fn set_quotas(world: Rc<World>) {
         world.call_home(TENANT, QUOTA_PERIOD_MS, move |service| put(service).boxed_local()).await;
         world.pause(QUOTA_PERIOD_MS).await;
     }
+}
+
+/// Fills or overdraws the tenant's account for a moment, again and again, by lowering its limit.
+pub(super) async fn limit_memory(world: Rc<World>) {
+    for percent in [100, 70].into_iter().cycle() {
+        world.pause(2 * QUOTA_PERIOD_MS).await;
+        if world.healed().is_some() {
+            return;
+        }
+        let used = {
+            let ledger = world.home(TENANT).ledger.borrow();
+            ledger.state().memory_usage(ledger.state().tenant_number(TENANT)).total()
+        };
+
+        set_memory_limit(&world, Some(used * percent / 100)).await;
+        world.pause(2 * PAUSE_MS).await;
+        while !world.over.get() && !set_memory_limit(&world, None).await {
+            world.pause(PAUSE_MS).await;
+        }
+    }
+}
+
+/// Returns whether the limit is in effect.
+async fn set_memory_limit(world: &Rc<World>, bytes: Option<u64>) -> bool {
+    let settings = MemorySettings::new(true, None, bytes);
+    let put = move |service: Service| async move {
+        service.limit_service().configure_memory(&caller(None), settings).await
+    };
+    world.call_home(TENANT, QUOTA_PERIOD_MS, move |service| put(service).boxed_local()).await;
+    world.home(TENANT).ledger.borrow().state().memory_settings() == settings
 }
 
 /// Sends a request, and pauses.

@@ -120,6 +120,8 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// Its tenant, or the cluster, has reached its memory limit.
+    MemoryFull(Since<24>),
 }
 
 impl SkipReason {
@@ -146,6 +148,7 @@ impl SkipReason {
                 | Self::TooManyOpen
                 | Self::OwnerDisabled { .. }
                 | Self::QuotaReached { .. }
+                | Self::MemoryFull(_)
         )
     }
 
@@ -171,7 +174,7 @@ impl SkipReason {
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::FailureLimit { .. } => "failure_limit",
             Self::OwnerDisabled { .. } => "owner_disabled",
-            Self::QuotaReached { .. } => "quota_reached",
+            Self::QuotaReached { .. } | Self::MemoryFull(_) => "quota_reached",
         }
     }
 
@@ -201,6 +204,7 @@ impl SkipReason {
             Self::QuotaReached { .. } => {
                 "the tenant had reached its quota of open executions (quota: open_executions), or the limit on their parameter values"
             }
+            Self::MemoryFull(_) => "the tenant or the cluster had reached its memory limit",
             Self::Exhausted => "the task had reached its maximum number of runs (max_runs)",
             Self::ByHand => "it was skipped manually",
             Self::Missed => "it could not be started on time (misfire policy)",

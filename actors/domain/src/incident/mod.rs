@@ -62,6 +62,8 @@ pub enum Kind {
     Blocked(Since<23>),
     /// The cluster fires without knowing which tenants have moved to a shard.
     Shard(Since<23>),
+    /// The tenant or the cluster is near its memory limit.
+    Memory(Since<24>),
 }
 
 words!(Kind {
@@ -78,6 +80,7 @@ words!(Kind {
     "duplicate" => Duplicate(Since),
     "blocked" => Blocked(Since),
     "shard" => Shard(Since),
+    "memory" => Memory(Since),
 });
 
 impl Kind {

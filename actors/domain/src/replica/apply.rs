@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::budget::RECORD_COST;
+use super::memory_limits::KEPT_REJECTION_BYTES_MAX;
 use super::placement::next_grant;
-use super::window::Recalled;
+use super::window::{DIGEST_BYTES, Recalled};
 use crate::codec::Since;
 use crate::command::Request::{self, JoinWorker};
 use crate::command::{Client, Command, ExecutionSelection, Origin};
@@ -75,7 +76,10 @@ impl Replica {
                     return CommandResponse { index, outcome: Err(rejection) };
                 }
                 let mut step = ApplyContext::new(self, index, command.stamp, Some(client), records);
-                let outcome = step.admit(&client.tenant, known).and_then(|()| step.execute(&command.request));
+                let outcome = step
+                    .admit(&client.tenant, known)
+                    .and_then(|()| step.replica.check_memory(step.tenant, &command.request))
+                    .and_then(|()| step.execute(&command.request));
                 step.as_scheduler(ApplyContext::follow_monitors);
                 // The command may have unblocked work, even that of another tenant.
                 step.as_scheduler(ApplyContext::follow_and_grant);
@@ -348,10 +352,23 @@ impl<'a> ApplyContext<'a> {
     }
 
     fn remember(&mut self, client: &Client, response: &CommandResponse) {
+        // A rejection may quote its request, and must not be a way around the limit.
+        if response.outcome.is_err()
+            && self.replica.full_account(Some(self.tenant)).is_some()
+            && response.encode().len() > KEPT_REJECTION_BYTES_MAX
+        {
+            return;
+        }
+
+        let mut idempotency = client.idempotency.clone();
+        if let Some(key) = idempotency.as_mut().filter(|_| self.replica.format >= crate::memory::FORMAT) {
+            // The window ignores the rest, and zeros take no space in a compressed block.
+            key.digest[DIGEST_BYTES..].fill(0);
+        }
         let event = Event::CommandAnswered {
             command: client.command,
             issued_at: client.issued_at,
-            idempotency: client.idempotency.clone(),
+            idempotency,
             answer: Box::new(response.clone()),
         };
         self.record(self.tenant, event);
@@ -437,6 +454,7 @@ impl<'a> ApplyContext<'a> {
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
+            Request::Memory(request, _) => Ok(self.memory(*request)),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
             Request::TellSettings(reported) => self.record_settings(reported.node, &reported.settings),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::accounts::RUN_BYTES;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
 use super::chains::RUN_ORIGINS_SINCE;
@@ -51,7 +52,25 @@ pub struct Backfill {
     pub requested_by: Option<Arc<str>>,
 }
 
+impl Backfill {
+    pub(super) fn bytes(&self) -> usize {
+        RUN_BYTES + self.total as usize * size_of::<Timestamp>()
+    }
+}
+
 impl Replica {
+    pub(super) fn insert_backfill(&mut self, id: CommandId, backfill: Backfill) {
+        self.remove_backfill(id);
+        self.accounts.backfills.add(backfill.tenant, backfill.bytes());
+        self.backfills.insert(id, backfill);
+    }
+
+    fn remove_backfill(&mut self, id: CommandId) {
+        if let Some(backfill) = self.backfills.remove(&id) {
+            self.accounts.backfills.remove(backfill.tenant, backfill.bytes());
+        }
+    }
+
     /// The backfills of a task that have not ended, oldest first.
     pub fn backfills_of(&self, task: TaskId) -> impl Iterator<Item = (CommandId, &Backfill)> {
         let of_task = move |(_, backfill): &(&CommandId, &Backfill)| backfill.task == task;
@@ -93,9 +112,9 @@ impl Replica {
                     requested_by: (self.format >= DEFERRED_REQUESTERS_SINCE)
                         .then(|| record.header.actor.clone()),
                 };
-                self.backfills.insert(*backfill, started);
+                self.insert_backfill(*backfill, started);
             }
-            Event::BackfillEnded { backfill, .. } => drop(self.backfills.remove(backfill)),
+            Event::BackfillEnded { backfill, .. } => self.remove_backfill(*backfill),
             other => not_handled(other),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::accounts::TASK_BYTES;
 use super::apply::ApplyContext;
 use super::evolve::not_handled;
 use crate::command::NewTask;
@@ -36,6 +37,10 @@ pub(super) struct Commit {
 }
 
 impl Bulk {
+    pub(super) fn bytes(&self) -> usize {
+        self.tasks().map(|task| TASK_BYTES + task.definition.size()).sum()
+    }
+
     pub(super) fn committed(&self) -> bool {
         self.commit.is_some()
     }
@@ -93,7 +98,9 @@ impl Replica {
                     parts: BTreeMap::new(),
                     commit: None,
                 });
+                let before = staged.bytes();
                 staged.parts.insert(*part, Arc::new(tasks.clone()));
+                self.accounts.bulks.replace(staged.tenant, before, staged.bytes());
             }
             Event::BulkCommitted { bulk, owner } => {
                 if let Some(staged) = self.bulks.get_mut(bulk) {
@@ -106,7 +113,11 @@ impl Replica {
                     commit.created += *created as usize;
                 }
             }
-            Event::BulkEnded { bulk, .. } => drop(self.bulks.remove(bulk)),
+            Event::BulkEnded { bulk, .. } => {
+                if let Some(ended) = self.bulks.remove(bulk) {
+                    self.accounts.bulks.remove(ended.tenant, ended.bytes());
+                }
+            }
             other => not_handled(other),
         }
     }

@@ -329,6 +329,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::OwnerDisabled { .. }
         | SkipReason::HostUnavailable { .. }
         | SkipReason::FailureLimit { .. }
+        | SkipReason::MemoryFull(_)
         | SkipReason::QuotaReached { .. } => matches!(occurrence, Occurrence::Manual(_)),
     }
 }

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use super::accounts::{TASK_BYTES, size_of_value};
 use super::breakers::target_succeeded;
 use super::corrections::same_trigger;
 use super::parameters::DEFERRED_REQUESTERS_SINCE;
 use super::placement::Condition;
-use super::window::CommandTimes;
+use super::window::{CommandTimes, Window};
 use super::{Replica, Tenant};
 use crate::command::Change;
 use crate::event::{Event, PauseCause};
@@ -65,6 +66,7 @@ impl Replica {
             Event::Chain(run_event) => self.evolve_chain(record, run_event),
             Event::ZoneDataAdopted(version) => self.zone_data = version.clone(),
             Event::FormatAdopted(version, _) => {
+                self.adopt_memory_limits(*version, header.at);
                 self.format = *version;
                 self.queue.adopt_format(*version);
             }
@@ -76,6 +78,7 @@ impl Replica {
             Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Change(event, _) => self.evolve_change(header.tenant, event),
+            Event::Memory(event, _) => self.memory.evolve(header.tenant, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),
@@ -88,7 +91,9 @@ impl Replica {
             Event::TenantAdded { number, name } => self.add_tenant(*number, name),
             Event::CommandAnswered { command, issued_at, idempotency, answer: response } => {
                 let times = CommandTimes { at: header.at, issued_at: *issued_at };
-                self.window.remember(times, header.tenant, *command, idempotency.as_ref(), response);
+                let is_compact = self.format >= crate::memory::FORMAT;
+                let remember = if is_compact { Window::remember_compactly } else { Window::remember };
+                remember(&mut self.window, times, header.tenant, *command, idempotency.as_ref(), response);
             }
             Event::WindowAdvanced { commands, keys } => self.forget_before(*commands, *keys, header.at),
             Event::TasksStaged { .. }
@@ -174,6 +179,7 @@ impl Replica {
                 let former = std::mem::replace(&mut task.rules, rules);
                 task.version = *version;
                 task.revision = revision;
+                self.accounts.tasks.replace(tenant, task.definition.size(), definition.size());
                 task.definition = definition.clone();
                 task.next = *next;
                 task.updated_at = at;
@@ -215,6 +221,7 @@ impl Replica {
         self.named_hosts.add(task.tenant, &task.named_hosts());
         self.index.insert(task.tenant, task.id, task.slot);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
+        self.accounts.tasks.add(task.tenant, TASK_BYTES + task.definition.size());
         self.tasks.put(task.slot, task);
     }
 
@@ -363,6 +370,10 @@ impl Replica {
             }
             Event::TaskRetry { execution, until, ended, .. } => {
                 let since = (self.format >= HISTORY_FIELDS_SINCE).then_some(at);
+                if let Some((open, items)) = self.executions.get(execution).zip(ended.failed_items.as_ref()) {
+                    let before = size_of_value(open.retry_items.as_ref());
+                    self.accounts.executions.replace(open.tenant, before, items.size());
+                }
                 self.move_to(&record.event, *execution, Stage::Retrying { until: *until }, |open| {
                     open.failures += 1;
                     open.queued_at = since.unwrap_or(open.queued_at);
@@ -474,6 +485,7 @@ impl Replica {
         self.detach_execution(id, target_succeeded(&record.event));
         let Some(open) = self.executions.remove(&id) else { return };
         self.quotas.closed(&open);
+        self.accounts.closed(&open);
         if id.is_step() {
             // For its run, a host that went offline in the queue is the same as one that was offline before.
             let is_skip = matches!(

@@ -16,13 +16,15 @@
 //! | `placement/`, `limits`, `breakers`, `leases` | which execution runs next and where: fair shares, queue classes, pools, limits, rates, limits per key, circuit breakers, external workers |
 //! | `agents/` | the registry of agents, their instances, grants and loans to hosts, and the results and silences of their attempts. Heartbeats are not in the state |
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by name, and deduplication of values that many tasks share |
-//! | `window` | cached responses for repeated commands |
+//! | `window`, `responses` | cached responses for repeated commands |
+//! | `accounts`, `memory_limits`, `quotas` | what each tenant holds, and the limits on it |
 //! | `changing` | atomic changes of several tasks |
 //! | `chains/`, `listeners`, `publications`, `causes`, `parameters` | dependencies and runs of chains and workflows, event subscriptions, published events in progress, and the source of an execution's inputs and parameters |
 //! | `calendars`, `backfills`, `backlog`, `alerts`, `incidents`, `monitors`, `deadlines`, `unattended` | the state of these features |
 //! | `shards/` | where each tenant lives; the `source` and `target` of a move; `transfer`, which copies one tenant between replicas and must cover all of its state |
 //! | `snapshot`, `restoring`, `fencing`, `tenants` | snapshots, settling a state that was restored from a backup, its fencing tokens, and deleting a tenant |
 
+mod accounts;
 pub mod agents;
 pub mod alerts;
 mod apply;
@@ -52,6 +54,7 @@ mod leases;
 pub mod legal_holds;
 mod limits;
 mod listeners;
+mod memory_limits;
 pub mod monitors;
 pub mod notifications;
 mod opening;
@@ -62,6 +65,7 @@ pub mod placement;
 mod publications;
 mod quotas;
 mod reencryption;
+mod responses;
 mod restoring;
 pub mod schedule_index;
 pub mod security;
@@ -182,6 +186,8 @@ pub struct Replica {
     /// See [`Replica::node_lease`]; `None` until it is first changed.
     node_lease: Option<Span>,
     quotas: Quotas,
+    accounts: accounts::Accounts,
+    memory: memory_limits::MemoryState,
     deletions: BTreeMap<TenantId, Deletion>,
     deadlines: Deadlines,
     shards: shards::Shards,
@@ -245,6 +251,8 @@ impl Default for Replica {
             settings: BTreeMap::new(),
             node_lease: None,
             quotas: Quotas::default(),
+            accounts: accounts::Accounts::default(),
+            memory: memory_limits::MemoryState::default(),
             deletions: BTreeMap::new(),
             deadlines: Deadlines::default(),
             shards: shards::Shards::default(),

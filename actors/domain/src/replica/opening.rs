@@ -117,6 +117,7 @@ impl Replica {
             self.publications.began(occurrence);
         }
         self.quotas.opened(&execution);
+        self.accounts.opened(&execution);
         self.executions.insert(id, Arc::new(execution));
     }
 

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::accounts::{RUN_BYTES, Tally};
 use super::apply::{ApplyContext, check_limit};
 use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use super::evolve::not_handled;
@@ -74,6 +75,7 @@ pub(super) struct Publications {
     counts: BTreeMap<TenantId, usize>,
     /// Each tenant's events that are being dispatched, in order.
     lines: BTreeMap<TenantId, BTreeMap<(u64, u32), CommandId>>,
+    pub(super) held: Tally,
 }
 
 impl Publications {
@@ -88,6 +90,7 @@ impl Publications {
 
     pub(super) fn keep(&mut self, event: CommandId, publication: Publication) {
         *self.counts.entry(publication.tenant).or_default() += 1;
+        self.held.add(publication.tenant, RUN_BYTES + publication.payload.size());
         if publication.dispatch != DispatchProgress::Complete {
             self.lines.entry(publication.tenant).or_default().insert(publication.place, event);
         }
@@ -147,6 +150,7 @@ impl Publications {
 
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.kept.retain(|_, publication| publication.tenant != tenant);
+        self.held.forget(tenant);
         self.counts.remove(&tenant);
         self.lines.remove(&tenant);
     }
@@ -157,6 +161,7 @@ impl Publications {
         };
         let Some(publication) = self.kept.get(&event).filter(|publication| done(publication)) else { return };
         let tenant = publication.tenant;
+        self.held.remove(tenant, RUN_BYTES + publication.payload.size());
         self.kept.remove(&event);
         if let Some(count) = self.counts.get_mut(&tenant) {
             *count -= 1;

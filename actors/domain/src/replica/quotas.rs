@@ -13,7 +13,7 @@ use super::apply::ApplyContext;
 use super::slots::Slots;
 use crate::codec::Since;
 use crate::event::{Event, PlacementEvent, SkipReason};
-use crate::execution::state::Execution;
+use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::planted::{self, Bug};
@@ -110,15 +110,19 @@ impl Replica {
         most.is_some_and(|most| self.used(tenant).open_executions >= u64::from(most))
     }
 
+    /// The fixed limit of a cluster that does not enforce its memory limits.
     pub(in crate::replica) fn holds_too_many_values(&self, tenant: TenantId) -> bool {
-        self.is_metered() && self.quotas.value_bytes.get(&tenant) >= Some(&OPEN_VALUES_BYTES_MAX)
+        self.is_metered()
+            && !self.enforces_memory_limits()
+            && self.quotas.value_bytes.get(&tenant) >= Some(&OPEN_VALUES_BYTES_MAX)
     }
 
     /// Whether a tenant's runs may open further steps. Otherwise each may have only one.
     #[must_use]
     pub fn has_capacity_for_steps(&self, tenant: TenantId) -> bool {
-        let is_full =
-            self.is_at_quota(tenant) || self.quotas.step_bytes.get(&tenant) >= Some(&OPEN_STEPS_BYTES_MAX);
+        let is_full = self.is_at_quota(tenant)
+            || self.is_overdrawn(tenant)
+            || self.quotas.step_bytes.get(&tenant) >= Some(&OPEN_STEPS_BYTES_MAX);
         !is_full || !self.is_metered() || planted::has(Bug::StepsBeyondQuota)
     }
 
@@ -167,7 +171,7 @@ impl ApplyContext<'_> {
     }
 
     /// Turns a task's occurrences into skips if its owner is disabled or its tenant is at its quota of open
-    /// executions. `next` is the instant after a skipped occurrence.
+    /// executions or its memory limit. `next` is the instant after a skipped occurrence.
     pub(super) fn skip_if_blocked(
         &self,
         task: &Task,
@@ -179,6 +183,20 @@ impl ApplyContext<'_> {
         }
         if self.check_open_quota(task.tenant).is_err() {
             return task_rules::skip_run(events, next, SkipReason::QuotaReached { since: Since });
+        }
+        // The steps of a chain continue work that was accepted, and so do the listeners of an event, within bounds.
+        let is_full = |event: &Event| match event {
+            Event::TaskScheduled {
+                occurrence: Occurrence::After { .. } | Occurrence::Joined { .. }, ..
+            } => false,
+            Event::TaskScheduled { occurrence: Occurrence::Event(_), .. } => {
+                self.replica.is_overdrawn(task.tenant)
+            }
+            Event::TaskScheduled { .. } => self.replica.full_account(Some(task.tenant)).is_some(),
+            _ => false,
+        };
+        if self.replica.enforces_memory_limits() && events.iter().any(is_full) {
+            return task_rules::skip_run(events, next, SkipReason::MemoryFull(Since));
         }
         events
     }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
+use super::accounts::Accounts;
 use super::agents::Agents;
 use super::alerts::Alerts;
 use super::backfills::Backfill;
@@ -28,6 +29,7 @@ use super::index::Index;
 use super::interning::Interned;
 use super::legal_holds::LegalHolds;
 use super::listeners::Listeners;
+use super::memory_limits::MemoryState;
 use super::monitors::Monitors;
 use super::notifications::Notifications;
 use super::placement::{self, Queue, Workers};
@@ -92,6 +94,7 @@ pub struct Snapshot {
     deletions: BTreeMap<TenantId, Deletion>,
     deadlines: DeadlinesSnapshot,
     shards: Shards,
+    memory: MemoryState,
     turns: u64,
     revisions: u64,
 }
@@ -152,6 +155,8 @@ struct Header {
     has_shards: bool,
     #[serde(with = "Since::<23>")]
     restores: Restores,
+    #[serde(with = "Since::<24>")]
+    memory: MemoryState,
 }
 
 /// Why a snapshot cannot be restored.
@@ -206,6 +211,7 @@ impl Replica {
             quotas: self.quotas.set.clone(),
             deadlines: self.deadlines.to_snapshot(),
             shards: self.shards.clone(),
+            memory: self.memory.clone(),
             deletions: self.deletions.clone(),
             turns: self.turns,
             revisions: self.revisions,
@@ -295,6 +301,8 @@ impl Replica {
             node_lease: header.node_lease,
             quotas: Quotas::of(header.quotas, &tasks, &executions),
             deletions: header.deletions,
+            accounts: Accounts::default(),
+            memory: header.memory,
             deadlines: Deadlines::restore(header.deadlines),
             shards: if header.has_shards { Shards::restore(reader)? } else { Shards::default() },
             tasks,
@@ -314,7 +322,8 @@ impl Replica {
             revisions: header.revisions,
             budget: Budget::default(),
         }
-        .with_hosts())
+        .with_hosts()
+        .with_accounts())
     }
 
     /// The hash of the whole state: equal exactly when the states are.
@@ -387,6 +396,7 @@ impl Snapshot {
             quotas: self.quotas.clone(),
             deadlines: self.deadlines.clone(),
             has_shards: !self.shards.is_empty(),
+            memory: self.memory.clone(),
             deletions: self.deletions.clone(),
         };
         writer.put(&header)?;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::accounts::TASK_BYTES;
 use super::apply::ApplyContext;
 use super::{CLUSTER_TENANT, Replica};
 use crate::codec::Since;
@@ -79,13 +80,16 @@ impl Replica {
         self.monitors.forget(tenant, Some(task));
         if let Some(gone) = self.tasks.take(slot) {
             self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
+            self.accounts.tasks.remove(tenant, TASK_BYTES + gone.definition.size());
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);
             self.named_hosts.release(tenant, &gone.named_hosts());
             self.callers.remove((tenant, task), &gone.rules);
             self.forget_loan(&gone);
         }
-        self.backfills.retain(|_, backfill| backfill.task != task);
+        for (_, backfill) in self.backfills.extract_if(.., |_, backfill| backfill.task == task) {
+            self.accounts.backfills.remove(backfill.tenant, backfill.bytes());
+        }
         self.chains.link(tenant, task, None);
         self.deadlines.forget((tenant, task));
         self.timers.forget((tenant, task));
@@ -103,6 +107,7 @@ impl Replica {
             self.timers.closed(&open);
             self.backlogs.closed(&open);
             self.quotas.closed(&open);
+            self.accounts.closed(&open);
         }
     }
 
@@ -117,6 +122,8 @@ impl Replica {
         self.queue.forget(tenant);
         self.window.forget(tenant);
         self.bulks.retain(|_, bulk| bulk.tenant != tenant);
+        self.accounts.bulks.forget(tenant);
+        self.memory.high.remove(&tenant);
         self.publications.forget(tenant);
         self.calendars.forget(tenant);
         self.chains.forget(tenant);

@@ -6,6 +6,9 @@
 //!
 //! Logged time may jump ahead and be corrected. A response is therefore dropped only after enough of those
 //! commands: the leader waits [`WINDOW_TICK`] between two of them, on a monotonic clock.
+//!
+//! From format 24, new responses are stored [compactly](super::responses). Earlier ones stay in their maps until they expire, because
+//! converting an hour of them would stall the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,12 +18,14 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::Replica;
 use super::apply::ApplyContext;
 use super::evolve::HISTORY_FIELDS_SINCE;
+use super::responses::{Encoded, Entry, RequestId, Responses};
 use crate::codec::Since;
 use crate::command::{Client, Idempotency};
 use crate::event::Event;
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
 use crate::planted::{self, Bug};
+use crate::record::Hash;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, CommandResponse, Rejection};
 use crate::timestamp::{Span, Timestamp};
@@ -29,6 +34,9 @@ pub use crate::released::in_replica_window::*;
 
 /// Ticks that are remembered.
 const TICKS: usize = ticks_in(IDEMPOTENCY_WINDOW);
+
+/// Bytes of a request's digest that are kept from format 24. They only tell apart the requests that have one key.
+pub(super) const DIGEST_BYTES: usize = 8;
 
 /// Remembered responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +51,32 @@ pub struct Window {
     /// The logged time of the most recent ticks, oldest first.
     #[serde(with = "Since::<10>")]
     ticks: VecDeque<Timestamp>,
+    #[serde(with = "Since::<24>")]
+    by_command: Responses,
+    #[serde(with = "Since::<24>")]
+    by_key: Responses,
+}
+
+fn id_of_command(command: CommandId) -> RequestId {
+    ((command.0 >> 64) as u64, command.0 as u64)
+}
+
+fn id_of_key(key: &str) -> RequestId {
+    let hash = Hash::of(key.as_bytes()).0;
+    (start_of(&hash), start_of(&hash[DIGEST_BYTES..]))
+}
+
+fn start_of(digest: &[u8]) -> u64 {
+    u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default())
+}
+
+/// A key is not bound for an empty lease, which is polled repeatedly, or for a limit that passes. Other rejections are bound, so
+/// that a delayed earlier try of the same request is rejected too.
+fn binds_key(response: &CommandResponse) -> bool {
+    match &response.outcome {
+        Ok(accepted) => *accepted != Accepted::Leased(Vec::new()),
+        Err(rejection) => !matches!(rejection, Rejection::TooMany { .. } | Rejection::MemoryFull(..)),
+    }
 }
 
 /// A tenant's idempotency key. Keys are ordered by a hash first, so that a search need not fetch the text of
@@ -122,23 +156,57 @@ impl Window {
         if let Some(response) = self.responses.get(&client.command).filter(|_| !forgotten) {
             return Some(Recalled::First(response.clone().into()));
         }
+        if let Some(entry) = self.by_command.get(id_of_command(client.command), None).filter(|_| !forgotten) {
+            return Some(Recalled::First(entry.response.decode()));
+        }
         if client.issued_at < self.commands_floor {
             return Some(Recalled::Refused(Rejection::Expired { floor: self.commands_floor }));
         }
         let key = client.idempotency.as_ref()?;
         let tenant = tenant?;
-        let keyed = self.keys.get(&(tenant, key.key.clone()).into())?;
-        if keyed.digest == key.digest {
-            return Some(Recalled::First(keyed.response.clone().into()));
+        let (is_same, response) = match self.by_key.get(id_of_key(&key.key), Some(tenant)) {
+            Some(entry) => (entry.digest == start_of(&key.digest), entry.response.decode()),
+            None => {
+                let keyed = self.keys.get(&(tenant, key.key.clone()).into())?;
+                (keyed.digest == key.digest, keyed.response.clone().into())
+            }
+        };
+        if is_same {
+            return Some(Recalled::First(response));
         }
         // A rejected request may be corrected and sent again with the same key.
-        let refused = matches!(&keyed.response, Remembered::Other(response) if response.outcome.is_err());
-        (!refused).then_some(Recalled::Refused(Rejection::KeyReused))
+        response.outcome.is_ok().then_some(Recalled::Refused(Rejection::KeyReused))
     }
 
-    /// Remembers a response by command id, and also by idempotency key. The key is not bound for an empty
-    /// lease, which is polled repeatedly, or for a `TooMany` rejection. Other rejections are bound, so that a
-    /// delayed earlier try of the same request is rejected too.
+    /// As [`Window::remember`], from format 24.
+    pub(super) fn remember_compactly(
+        &mut self,
+        times: CommandTimes,
+        tenant: TenantId,
+        command: CommandId,
+        idempotency: Option<&Idempotency>,
+        response: &CommandResponse,
+    ) {
+        let entry = Entry {
+            id: id_of_command(command),
+            tenant,
+            at: times.at.max(times.issued_at),
+            digest: 0,
+            is_lease: matches!(response.outcome, Ok(Accepted::Leased(_))),
+            response: Encoded::new(&response.encode()),
+        };
+        if let Some(Idempotency { key, digest }) = idempotency.filter(|_| binds_key(response)) {
+            self.by_key.put(Entry {
+                id: id_of_key(key),
+                at: times.at,
+                digest: start_of(digest),
+                ..entry.clone()
+            });
+        }
+        self.by_command.put(entry);
+    }
+
+    /// Remembers a response by command id, and also by idempotency key unless it is an empty lease or reports a limit.
     pub fn remember(
         &mut self,
         times: CommandTimes,
@@ -148,11 +216,7 @@ impl Window {
         response: &CommandResponse,
     ) {
         let remembered = Remembered::from(response.clone());
-        let is_kept = match &response.outcome {
-            Ok(accepted) => *accepted != Accepted::Leased(Vec::new()),
-            Err(rejection) => !matches!(rejection, Rejection::TooMany { .. }),
-        };
-        if let Some(Idempotency { key, digest }) = idempotency.filter(|_| is_kept) {
+        if let Some(Idempotency { key, digest }) = idempotency.filter(|_| binds_key(response)) {
             self.keyed.insert((times.at, tenant, key.clone()), ());
             self.keys.insert(
                 (tenant, key.clone()).into(),
@@ -178,6 +242,7 @@ impl Window {
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.keys.retain(|key, _| key.tenant != tenant);
         self.keyed.retain(|(_, owner, _), ()| *owner != tenant);
+        self.by_key.retain(&|entry| entry.tenant != tenant);
     }
 
     /// Records that at least [`WINDOW_TICK`] has passed since the last tick.
@@ -190,8 +255,18 @@ impl Window {
 
     /// Drops responses from before these instants.
     pub fn advance(&mut self, commands: Timestamp, keys: Timestamp) {
+        self.expire(commands, keys, &|_| true);
+    }
+
+    /// The key of a lease outlives its command only while `is_held`: a worker needs it only to recover its attempts.
+    fn expire(&mut self, commands: Timestamp, keys: Timestamp, is_held: &dyn Fn(&Entry) -> bool) {
         self.commands_floor = self.commands_floor.max(commands);
         self.keys_floor = self.keys_floor.max(keys);
+        self.by_command.retain(&|entry| entry.at >= self.commands_floor);
+        self.by_key.retain(&|entry| {
+            entry.at >= self.keys_floor
+                && (!entry.is_lease || entry.at >= self.commands_floor || is_held(entry))
+        });
         while let Some(((at, command), ())) = self.by_time.first_key_value() {
             if *at >= self.commands_floor {
                 break;
@@ -215,6 +290,8 @@ impl Window {
             .iter_mut()
             .chain([&mut self.commands_floor, &mut self.keys_floor])
             .for_each(|at| *at = back(*at));
+        self.by_command.set_back(&back);
+        self.by_key.set_back(&back);
         let by_time = std::mem::take(&mut self.by_time).into_keys();
         self.by_time = by_time.map(|(at, command)| ((back(at), command), ())).collect();
         let keyed = std::mem::take(&mut self.keyed).into_keys();
@@ -226,7 +303,19 @@ impl Window {
     pub fn oldest(&self) -> Option<Timestamp> {
         let command = self.by_time.first_key_value().map(|((at, _), ())| *at);
         let key = self.keyed.first_key_value().map(|((at, ..), ())| *at);
-        command.into_iter().chain(key).min()
+        let compact = self.by_command.iter().chain(self.by_key.iter()).map(|entry| entry.at);
+        compact.chain(command).chain(key).min()
+    }
+
+    /// Whether no response is remembered.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.held(None) == 0 && self.by_time.is_empty() && self.keyed.is_empty()
+    }
+
+    /// The bytes of the compact responses of one tenant, or of all.
+    pub(super) fn held(&self, tenant: Option<TenantId>) -> u64 {
+        self.by_command.held.of(tenant) + self.by_key.held.of(tenant)
     }
 
     /// Copies idempotency keys. A command ID is only ever repeated within its cluster.
@@ -236,6 +325,14 @@ impl Window {
             let response = CommandResponse { index: transfer.log_index, ..keyed.response.clone().into() };
             let keyed = Keyed { digest: keyed.digest, response: response.into() };
             self.keys.insert(Key { tenant: transfer.to, ..key.clone() }, keyed);
+        }
+        for entry in source.by_key.iter().filter(|entry| entry.tenant == transfer.from) {
+            let response = CommandResponse { index: transfer.log_index, ..entry.response.decode() };
+            self.by_key.put(Entry {
+                tenant: transfer.to,
+                response: Encoded::new(&response.encode()),
+                ..*entry
+            });
         }
         let times = source.keyed.keys().filter(|(_, tenant, _)| *tenant == transfer.from);
         self.keyed.extend(times.map(|(at, _, key)| ((*at, transfer.to, key.clone()), ())));
@@ -250,7 +347,10 @@ const fn ticks_in(window: Span) -> usize {
 impl Replica {
     /// Drops responses, reopen markers and lost workers from before `commands`.
     pub(super) fn forget_before(&mut self, commands: Timestamp, keys: Timestamp, at: Timestamp) {
-        self.window.advance(commands, keys);
+        let token_of = |id| Some(self.executions.get(&id)?.grant()?.token);
+        self.window.expire(commands, keys, &|entry| {
+            matches!(entry.response.decode().outcome, Ok(Accepted::Leased(all)) if all.iter().any(|(id, token)| token_of(*id) == Some(*token)))
+        });
         if self.format >= HISTORY_FIELDS_SINCE {
             self.window.tick(at);
         }

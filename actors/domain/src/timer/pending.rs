@@ -19,6 +19,8 @@ const FIRST_SET_AT: usize = 16;
 const KEY_LENGTH: usize = 24;
 const SUBJECT_LENGTH: usize = 25;
 const KEY: usize = 27;
+/// What a timer counts in its tenant's account, besides its fields.
+const TIMER_BYTES: usize = 64;
 
 /// A pending timer. There are millions, so its fields are packed into one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,6 +137,7 @@ pub struct PendingTimers {
     by_key: ChunkedList<Timer>,
     by_time: ChunkedList<Timer>,
     count: usize,
+    bytes: usize,
 }
 
 impl PendingTimers {
@@ -146,7 +149,12 @@ impl PendingTimers {
         turns.extend(by_key.iter().map(|timer| (timer.turn(), timer)));
         turns.sort_unstable_by_key(|(turn, _)| *turn);
         let by_time = ChunkedList::from_sorted(turns.into_iter().map(|(_, timer)| timer.clone()));
-        Self { by_key, by_time, count }
+        let bytes = by_key.iter().map(|timer| timer.0.len()).sum();
+        Self { by_key, by_time, count, bytes }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.count * TIMER_BYTES + self.bytes
     }
 
     /// Their number.
@@ -183,11 +191,14 @@ impl PendingTimers {
         self.by_key.insert(timer.clone(), |it| it.key_bytes() < key);
         self.by_time.insert(timer.clone(), |it| it.turn() < turn);
         self.count += 1;
+        self.bytes += timer.0.len();
     }
 
     pub(crate) fn remove(&mut self, key: &str) -> Option<Timer> {
         let key = key.as_bytes();
-        let turn = self.by_key.remove(|it| it.key_bytes() < key, |it| it.key_bytes() == key)?.turn();
+        let removed = self.by_key.remove(|it| it.key_bytes() < key, |it| it.key_bytes() == key)?;
+        let turn = removed.turn();
+        self.bytes -= removed.0.len();
         self.count -= 1;
         self.by_time.remove(|it| it.turn() < turn, |it| it.turn() == turn)
     }

@@ -43,6 +43,11 @@ pub enum MatrixError {
 }
 
 impl Matrix {
+    /// The values of all axes.
+    pub(crate) fn all_values(&self) -> impl Iterator<Item = &Sealed> {
+        self.0.iter().flat_map(|(_, values)| values)
+    }
+
     /// The digest of its axes and values.
     #[must_use]
     pub fn digest(&self) -> crate::record::Hash {

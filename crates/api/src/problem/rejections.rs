@@ -89,6 +89,7 @@ impl From<Rejection> for Problem {
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
+            Rejection::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
             Rejection::ChangeRefused { pointer, cause, .. } => {
                 Self::from((**cause).clone()).at_pointer(pointer)

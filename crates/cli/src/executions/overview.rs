@@ -14,10 +14,12 @@ use escapement_client::zone::Zone;
 use escapement_responses::List;
 use escapement_responses::cluster::Cluster;
 use escapement_responses::executions::{Counts, Execution};
+use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::received::Notification;
 use escapement_responses::tasks::task::UpcomingFire;
 use serde_json::json;
 
+use crate::limits::memory;
 use crate::notifications::notification_view::{FailingDestination, failing_destinations, failing_section};
 
 /// Rows per section.
@@ -43,17 +45,22 @@ pub(crate) async fn run(client: &Client, screen: &mut Screen<'_>) -> Result<(), 
         return screen.line(&json!({ "items": named.collect::<Vec<_>>() }).to_string());
     }
     let failing = fetch_failing_destinations(client).await?;
+    let memory: Option<WithJson<MemoryStatus>> = match client.fetch(&Request::get(memory::PATH)).await {
+        // An older node has no such route.
+        Err(Failure::Refused(problem)) if problem.status == 404 => None,
+        fetched => Some(fetched?),
+    };
     if screen.output == Output::Json {
         let output = json!({
             "cluster": cluster, "executions": counts, "running": running.items, "failed": failed.items, "next": next,
-            "failing_destinations": failing,
+            "failing_destinations": failing, "memory": memory,
         });
         return screen.line(&output.to_string());
     }
     cluster.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
     let causes = latest_causes(&failed.items, client).await;
     let parts = [
-        summary_line(&cluster, &counts),
+        summary_line(&cluster, &counts) + &memory.as_deref().map(memory::summary).unwrap_or_default(),
         failing_section(&failing, screen.zone),
         table("running", &running.items, screen.zone, "SINCE", |execution| &execution.started_at),
         table("recent failures", &failed.items, screen.zone, "ENDED", |execution| &execution.finished_at),

@@ -2,4 +2,5 @@
 
 pub(crate) mod breaker;
 pub(crate) mod concurrency;
+pub(crate) mod memory;
 pub(crate) mod quota;

@@ -33,6 +33,9 @@ pub(crate) enum QuotaCommand {
     },
     /// List quotas and their usage
     List(ListOptions),
+    /// Show the memory that tenants hold, or change its limits
+    #[command(after_long_help = super::memory::EXAMPLES)]
+    Memory(super::memory::MemoryOptions),
     /// Delete a tenant's quota
     Delete {
         /// The tenant's name, as it appears in tokens
@@ -71,6 +74,7 @@ impl QuotaCommand {
                 })
             }
             Self::List(options) => screen.list(&client.execute(&options.request("quotas")).await?, table),
+            Self::Memory(options) => options.run(client, screen).await,
             Self::Delete { tenant } => {
                 client.execute(&Request::delete(["api", "quotas", &tenant]).with_fresh_key()?).await?;
                 note(&format!("deleted the quota of {tenant}"));

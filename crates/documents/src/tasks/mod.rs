@@ -77,6 +77,7 @@ pub use self::steps::{step_pointer, steps_pointer};
 pub use self::warnings::warnings;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
+pub use program_limits::memory_size;
 
 /// Response fields that are ignored when a client sends them back.
 pub(crate) const READ_ONLY: [&str; 16] = [

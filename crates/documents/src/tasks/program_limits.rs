@@ -20,7 +20,7 @@ request_body! {
     #[derive(Debug, ToSchema)]
     pub(crate) struct Limits("limits", output_bytes_max: usize) for ProcessLimits {
         /// Memory in bytes, for all its processes together.
-        memory: Option<u64> = optional(|field, errors| bytes(field, MEMORY, "", errors)),
+        memory: Option<u64> = optional(memory_size),
         /// CPU time.
         cpu_time: Option<Span> as Option<String> = optional(read::span(Span::seconds(1)..=SPAN_MAX)),
         /// Open file descriptors.
@@ -31,6 +31,11 @@ request_body! {
         /// Bytes of output that are stored, at most `execution.output_bytes_max`.
         output: Option<u64> = optional(|field, errors| output(field, output_bytes_max, errors)),
     }
+}
+
+/// Reads an amount of memory, as a number of bytes or a string with a binary unit.
+pub fn memory_size(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u64> {
+    bytes(field, MEMORY, "", errors)
 }
 
 fn output(field: &Field<'_>, output_bytes_max: usize, errors: &mut ValidationErrors) -> Option<u64> {

@@ -115,7 +115,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     (Bearer, "tasks.read", AnyQueue, "list_queues"),
     (Bearer, "tasks.read", QueueInPath, "get_queue"),
     (Bearer, "tasks.read audit.read-all", NoReach, "forecast_load"),
-    (Bearer, "tasks.read cluster.manage", NoReach, "get_cluster_status list_quotas"),
+    (Bearer, "tasks.read cluster.manage", NoReach, "get_cluster_status list_quotas get_memory"),
     (
         Bearer,
         "tasks.create",
@@ -178,7 +178,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         "add_node promote_node drain_node undrain_node remove_node transfer_leadership reload_configuration \
          export_tenant import_tenant resume_tenant \
          rotate_master_key create_backup put_quota delete_quota delete_tenant list_tenants move_tenant \
-         get_tenant_move abort_tenant_move",
+         get_tenant_move abort_tenant_move put_memory",
     ),
     (Cookie, "", NoLimits, "POST:/zone"),
     (

@@ -1,4 +1,5 @@
 //! Response types for pools, limits, circuit breakers, queues and quotas.
 
 pub mod gate;
+pub mod memory;
 pub mod quota;

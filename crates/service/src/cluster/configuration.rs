@@ -48,6 +48,18 @@ pub struct Reloaded {
     pub needs_restart: Vec<String>,
 }
 
+/// The caller of a node's own requests.
+pub(crate) fn node_caller(node: NodeId) -> Caller {
+    let subject = format!("node {node}");
+    let principal = Principal { subject, tenant: CLUSTER_TENANT.into(), roles: Vec::new(), limits: None };
+    Caller {
+        principal,
+        correlation_id: "configuration".into(),
+        idempotency: None,
+        consistency: Consistency::Local,
+    }
+}
+
 impl<'a> ClusterService<'a> {
     /// Validates task definitions against these rules from now on.
     pub fn set_process_rules(self, rules: ProcessRules) {
@@ -63,16 +75,8 @@ impl<'a> ClusterService<'a> {
         if self.deps.machine.read(|state| state.settings_of(node) == Some(&settings)) {
             return Ok(());
         }
-        let subject = format!("node {node}");
-        let principal = Principal { subject, tenant: CLUSTER_TENANT.into(), roles: Vec::new(), limits: None };
-        let caller = Caller {
-            principal,
-            correlation_id: "configuration".into(),
-            idempotency: None,
-            consistency: Consistency::Local,
-        };
         let request = Request::TellSettings(NodeSettings { node, settings, since: Since });
-        self.execute(&caller, Intent::Shared(request)).await?;
+        self.execute(&node_caller(node), Intent::Shared(request)).await?;
         Ok(())
     }
 

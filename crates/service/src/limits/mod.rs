@@ -3,6 +3,7 @@
 pub(crate) mod breakers;
 pub mod gate_input;
 pub(crate) mod gates;
+pub mod memory;
 pub(crate) mod queues;
 pub mod quota_input;
 pub(crate) mod quotas;

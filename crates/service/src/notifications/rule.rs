@@ -31,7 +31,7 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 85] = [
+pub const EVENTS: [&str; 87] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -117,6 +117,8 @@ pub const EVENTS: [&str; 85] = [
     "AgentUnblocked",
     "ShardUnconfirmed",
     "ShardConfirmed",
+    "MemoryHigh",
+    "MemoryRecovered",
 ];
 
 /// Selects the events that a notification reports.
@@ -226,6 +228,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/security.rs"),
             include_str!("../../../../actors/domain/src/legal_hold.rs"),
             include_str!("../../../../actors/domain/src/alert.rs"),
+            include_str!("../../../../actors/domain/src/memory.rs"),
             include_str!("../../../../actors/domain/src/activity.rs"),
             include_str!("../../../../actors/domain/src/deadline.rs"),
             include_str!("../../../../actors/domain/src/incident/event.rs"),

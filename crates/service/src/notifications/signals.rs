@@ -15,6 +15,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
 use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
+use escapement_domain::memory::MemoryEvent;
 use escapement_domain::notification::NotificationEvent;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::jitter_of;
@@ -29,7 +30,7 @@ use crate::caller::Caller;
 
 /// Event types that are read whatever the rule selects: they count failures, end problems, or are
 /// reported without being selected.
-const ALWAYS_READ: [&str; 15] = [
+const ALWAYS_READ: [&str; 17] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -45,6 +46,8 @@ const ALWAYS_READ: [&str; 15] = [
     "NotificationDeleted",
     "ShardUnconfirmed",
     "ShardConfirmed",
+    "MemoryHigh",
+    "MemoryRecovered",
 ];
 const MISSED: &str = "TaskMissed";
 /// Notices of one type that a batch keeps. Further ones are only counted.
@@ -136,6 +139,11 @@ impl<'a> Translator<'a> {
                 let detail = Detail { name: shard.clone(), ..self.detail(record) };
                 let subject = Subject::named(Kind::Shard(Since), shard.clone());
                 return self.read_condition(record, subject, detail, *check != ShardCheck::Confirmed);
+            }
+            Event::Memory(event, _) => {
+                let detail = Detail { name: self.caller.tenant().into(), ..self.detail(record) };
+                let subject = Subject::named(Kind::Memory(Since), detail.name.clone());
+                return self.read_condition(record, subject, detail, matches!(**event, MemoryEvent::High(_)));
             }
             Event::Alert(event) => self.read_alert(record, event),
             Event::Placement(event) => self.read_placement(record, event),

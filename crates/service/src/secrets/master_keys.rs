@@ -166,6 +166,7 @@ impl<'a> SecretService<'a> {
                 "tenant {tenant} was imported, and is paused until `escapement tenant resume {tenant}`"
             ));
         }
+        status.own_warnings.extend(self.limit_service().memory_warnings(caller));
         Ok((status, keys))
     }
 }

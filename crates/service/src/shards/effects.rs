@@ -58,7 +58,11 @@ impl ShardService<'_> {
         let is_cluster_command = matches!(
             intent,
             Intent::Shared(
-                Request::Quota(_) | Request::DeleteTenant(_) | Request::DrainNode { .. } | Request::Shard(..)
+                Request::Quota(_)
+                    | Request::Memory(..)
+                    | Request::DeleteTenant(_)
+                    | Request::DrainNode { .. }
+                    | Request::Shard(..)
             )
         );
         if is_cluster_command && !matches!(self.presence(&client.tenant), Presence::Active(_)) {

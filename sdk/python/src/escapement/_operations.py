@@ -279,6 +279,16 @@ class Operations:
         return Call("POST", "/api/cluster/master-key/rotate")
 
     @Operation
+    def get_memory(self, *, consistency: str | None = None) -> Call[m.MemoryStatus]:
+        """Returns the memory that tenants hold in the replicated state, and its limits."""
+        return Call("GET", "/api/cluster/memory", query={"consistency": consistency})
+
+    @Operation
+    def put_memory(self, body: m.MemoryConfiguration, *, idempotency_key: str | None = None) -> Call[m.MemoryStatus]:
+        """Sets the memory limits and whether they are enforced, replacing the previous settings."""
+        return Call("PUT", "/api/cluster/memory", headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
     def add_node(self, body: m.NewNode) -> Call[m.Cluster]:
         """Adds a node as a learner, which receives the log but does not vote. Promote it once it has caught up."""
         return Call("POST", "/api/cluster/nodes", body=body)

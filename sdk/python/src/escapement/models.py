@@ -278,6 +278,12 @@ MatrixItem = TypedDict("MatrixItem", {"error": str | None, "execution_id": str, 
     "started_at": str | None, "status": "Status"})
 MatrixProgress = TypedDict("MatrixProgress", {"counts": dict[str, int], "items": "list[MatrixItem]",
     "next_cursor": str | None, "not_started": int, "total": int | None})
+MemoryAccount = TypedDict("MemoryAccount", {"kinds": dict[str, int], "tenant": str, "used_bytes": int})
+MemoryConfiguration = TypedDict("MemoryConfiguration", {"cluster_bytes": NotRequired[int | None], "enforced": bool,
+    "tenant_bytes": NotRequired[int | None]})
+MemoryStatus = TypedDict("MemoryStatus", {"accounts": "list[MemoryAccount]", "cluster_bytes": int | None,
+    "configured_cluster_bytes": int | None, "configured_tenant_bytes": int | None, "enforced": bool,
+    "tenant_bytes": int | None, "used_bytes": int})
 Misfire = TypedDict("Misfire", {"grace": NotRequired[str], "policy": NotRequired["MisfirePolicy"],
     "window": NotRequired[str]})
 Monitor = TypedDict("Monitor", {"expected_at": str | None, "grace": str, "id": str, "last_ping": str | None,

@@ -809,6 +809,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/cluster/memory": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns the memory that tenants hold in the replicated state, and its limits.
+         * @description Requires `tasks.read` (granted by the role `viewer`) or `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        get: operations["get_memory"];
+        /**
+         * Sets the memory limits and whether they are enforced, replacing the previous settings.
+         * @description Requires `cluster.manage` (granted by the role `cluster-admin`).
+         */
+        put: operations["put_memory"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/cluster/nodes": {
         parameters: {
             query?: never;
@@ -5280,7 +5304,7 @@ export interface components {
             execution_id: string | null;
             /**
              * @description `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
-             *     `blocked` or `shard`.
+             *     `blocked`, `shard` or `memory`.
              * @example failure
              */
             kind: string;
@@ -6870,6 +6894,67 @@ export interface components {
              * @description The number of items; null while a retried run has not reached the step.
              */
             total: number | null;
+        };
+        /** @description The memory that one tenant holds. */
+        MemoryAccount: {
+            /** @description Its bytes by kind: `tasks`, `executions`, `timers`, `runs` and `requests`. */
+            kinds: {
+                [key: string]: number;
+            };
+            /** @description The tenant. */
+            tenant: string;
+            /**
+             * Format: int64
+             * @description Its bytes.
+             */
+            used_bytes: number;
+        };
+        /** @description The memory settings. An omitted or null limit is derived from the nodes' memory. */
+        MemoryConfiguration: {
+            /**
+             * Format: int64
+             * @description The limit of all tenants together, in bytes. Default: 30 % of the smallest node's memory.
+             */
+            cluster_bytes?: number | null;
+            /** @description Whether new work is refused at a limit. Otherwise the cluster only warns. */
+            enforced: boolean;
+            /**
+             * Format: int64
+             * @description The limit of each tenant, in bytes. Default: 75 % of the cluster's limit, which also caps it.
+             */
+            tenant_bytes?: number | null;
+        };
+        /** @description The memory that tenants hold in the replicated state, and its limits. */
+        MemoryStatus: {
+            /** @description The 100 largest accounts for a cluster-admin, otherwise the caller's own. */
+            accounts: components["schemas"]["MemoryAccount"][];
+            /**
+             * Format: int64
+             * @description The limit of all tenants together; null until a node has recorded its memory.
+             */
+            cluster_bytes: number | null;
+            /**
+             * Format: int64
+             * @description The `cluster_bytes` that an operator has set; null if it is derived.
+             */
+            configured_cluster_bytes: number | null;
+            /**
+             * Format: int64
+             * @description The `tenant_bytes` that an operator has set; null if it is derived.
+             */
+            configured_tenant_bytes: number | null;
+            /** @description Whether new work is refused at a limit. Otherwise the cluster only warns. */
+            enforced: boolean;
+            /**
+             * Format: int64
+             * @description The limit of each tenant; null until a node has recorded its memory.
+             */
+            tenant_bytes: number | null;
+            /**
+             * Format: int64
+             * @description The bytes of all tenants together.
+             */
+            used_bytes: number;
         };
         /** @description What happens to occurrences that were not fired in time. */
         Misfire: {
@@ -10999,6 +11084,76 @@ export interface operations {
             };
             /** @description A member is down or encrypts with another key, or there is no master key */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    get_memory: {
+        parameters: {
+            query?: {
+                /** @description `linearizable`, or `local` to read this node's state */
+                consistency?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The limits and their usage */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MemoryStatus"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    put_memory: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["MemoryConfiguration"];
+            };
+        };
+        responses: {
+            /** @description The limits and their usage */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MemoryStatus"];
+                };
+            };
+            /** @description Requires the cluster-admin role */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -11,6 +11,7 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "PUT /api/breakers/{key}",
   "DELETE /api/calendars/{name}",
   "PUT /api/calendars/{name}",
+  "PUT /api/cluster/memory",
   "POST /api/cluster/nodes/{id}/drain",
   "POST /api/cluster/nodes/{id}/undrain",
   "POST /api/dead-letters/retry",

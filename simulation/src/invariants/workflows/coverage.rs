@@ -9,7 +9,8 @@ use crate::evidence::Evidence;
 type Case = (&'static str, usize, fn(&Event) -> bool);
 
 /// Each case, and how often it must occur.
-const CASES: [Case; 10] = [
+const CASES: [Case; 11] = [
+    ("memory limits", 1, |event| matches!(event, Event::Memory(..))),
     ("quotas", 1, |event| matches!(event, Event::Placement(PlacementEvent::QuotaPut { .. }))),
     ("runs", 30, |event| matches!(event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. })),
     ("matrices", 10, |event| matches!(event, Event::Workflow(WorkflowEvent::MatrixExpanded { .. }, _))),

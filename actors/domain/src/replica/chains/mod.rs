@@ -28,6 +28,7 @@ pub(super) use workflows::Workflows;
 pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
+use super::accounts::Tally;
 use super::parameters::DEFERRED_REQUESTERS_SINCE;
 use crate::codec::Since;
 use crate::event::{RunEvent, RunOrigin};
@@ -60,6 +61,7 @@ pub struct Chains {
     due: DueSteps,
     /// The runs that belong to backfills: an index that is rebuilt from `runs`.
     backfilled: BTreeSet<(CommandId, ExecutionId)>,
+    pub(super) held: Tally,
 }
 
 /// The part that a snapshot stores; the graph is rebuilt from the tasks.
@@ -120,6 +122,7 @@ impl Chains {
         self.uncounted.retain(|(owner, _), _| *owner != tenant);
         self.join_requesters.retain(|(owner, _), _| *owner != tenant);
         self.due.forget(tenant);
+        self.held.forget(tenant);
     }
 
     pub(super) fn to_snapshot(&self) -> ChainsSnapshot {
@@ -138,10 +141,12 @@ impl Chains {
         }
         let backfilled =
             snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect();
-        let ChainsSnapshot { runs, uncounted, due: steps, join_requesters } = snapshot;
+        let ChainsSnapshot { mut runs, uncounted, due: steps, join_requesters } = snapshot;
         let mut due = DueSteps::default();
         steps.into_iter().for_each(|(key, step)| due.insert(key, step));
-        Self { graph, runs, uncounted, join_requesters, due, backfilled }
+        let mut held = Tally::default();
+        runs.values_mut().for_each(|run| run.recount(&mut held));
+        Self { graph, runs, uncounted, join_requesters, due, backfilled, held }
     }
 
     /// Who caused the outcomes that made a join due.
@@ -176,6 +181,7 @@ impl Chains {
         for (id, run) in source.runs.iter().filter(|(_, run)| run.tenant == transfer.from) {
             let mut run = run.clone();
             run.tenant = transfer.to;
+            self.held.add(run.tenant, run.counted_bytes);
             self.backfilled
                 .extend(run.origin.and_then(|origin| origin.backfill()).map(|backfill| (backfill, *id)));
             self.runs.insert(*id, run);

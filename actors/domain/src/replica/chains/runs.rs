@@ -12,6 +12,7 @@ use crate::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
+use crate::replica::accounts::{RUN_BYTES, Tally, VALUE_BYTES, size_of_value};
 use crate::task::rules::After;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::AfterCondition;
@@ -38,6 +39,9 @@ pub struct Run {
     /// Who started or retried its steps that have ended, or published its event.
     #[serde(with = "Since::<19>")]
     pub(in crate::replica) requesters: BTreeSet<Arc<str>>,
+    /// What it counts in its tenant's account.
+    #[serde(skip)]
+    pub(super) counted_bytes: usize,
 }
 
 /// One task of a run.
@@ -105,7 +109,16 @@ impl Run {
             causes: BTreeMap::new(),
             origin: None,
             requesters: BTreeSet::new(),
+            counted_bytes: 0,
         }
+    }
+
+    /// Must follow every change of its steps.
+    pub(super) fn recount(&mut self, held: &mut Tally) {
+        let ends = self.steps.values().filter_map(|step| step.end.as_ref()).chain(self.causes.values());
+        let bytes =
+            RUN_BYTES + ends.map(|end| VALUE_BYTES + size_of_value(end.result.as_ref())).sum::<usize>();
+        held.replace(self.tenant, std::mem::replace(&mut self.counted_bytes, bytes), bytes);
     }
 
     /// How a step of it ended, if it did.
@@ -183,11 +196,14 @@ impl Chains {
         if let (Occurrence::Joined { .. }, Some(due)) = (occurrence, due) {
             let DueStep { causes, requesters, correlation_id, .. } = due;
             let run = Run { causes, requesters, ..Run::new(execution.tenant, task, correlation_id) };
-            self.runs.insert(id, run);
+            if let Some(replaced) = self.runs.insert(id, run) {
+                self.held.remove(replaced.tenant, replaced.counted_bytes);
+            }
         }
         let Some(run) = self.runs.get_mut(&execution.run()) else { return };
         run.open.insert(id);
         run.steps.insert(task, RunStep { execution: id, end: None });
+        run.recount(&mut self.held);
     }
 
     /// The run of an execution, which is created when its first execution ends.
@@ -243,7 +259,8 @@ impl Chains {
 
     /// Marks the steps that an outcome determines as due, and removes the run if nothing remains.
     fn report(&mut self, id: ExecutionId, task: TaskId, end: &StepOutcome, record: EndRecord) {
-        let Some(run) = self.runs.get(&id) else { return };
+        let Some(run) = self.runs.get_mut(&id) else { return };
+        run.recount(&mut self.held);
         let tenant = run.tenant;
         let correlation_id = run.correlation_id.clone();
         let requesters = if record.passes_requesters { run.requesters.clone() } else { BTreeSet::new() };
@@ -327,6 +344,7 @@ impl Chains {
                 let fresh = || Run::new(tenant, *task, open.map(Execution::correlation).unwrap_or_default());
                 let run = self.runs.entry(*id).or_insert_with(fresh);
                 run.cancelled = true;
+                run.recount(&mut self.held);
                 run.open.extend(open.map(|open| open.id));
                 self.forget_due(*id);
                 self.settle(Occurrence::After { run: *id, round: 0 });
@@ -357,6 +375,7 @@ impl Chains {
                 for (task, execution) in reopened {
                     run.steps.insert(*task, RunStep { execution: *execution, end: None });
                 }
+                run.recount(&mut self.held);
                 self.set_origin(*id, origin.as_deref().copied());
                 self.forget_due(*id);
                 for member in self.graph.members(tenant, *task) {
@@ -386,8 +405,12 @@ impl Chains {
     fn settle(&mut self, occurrence: Occurrence) {
         let Occurrence::After { run: id, .. } = occurrence else { return };
         let over = self.runs.get(&id).is_some_and(|run| run.open.is_empty());
-        if over && self.due_of(id).next().is_none() {
-            let backfill = self.runs.remove(&id).and_then(|run| run.origin?.backfill());
+        if over
+            && self.due_of(id).next().is_none()
+            && let Some(run) = self.runs.remove(&id)
+        {
+            self.held.remove(run.tenant, run.counted_bytes);
+            let backfill = run.origin.and_then(|origin| origin.backfill());
             backfill.into_iter().for_each(|backfill| _ = self.backfilled.remove(&(backfill, id)));
         }
     }

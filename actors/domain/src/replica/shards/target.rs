@@ -207,6 +207,8 @@ impl ApplyContext<'_> {
             Err("the state belongs to another tenant")
         } else if self.replica.tasks.len() + state.tasks.len() > TASKS_MAX {
             Err("the target would have too many tasks")
+        } else if !self.replica.has_memory_for(&state) {
+            Err("the tenant would exceed the target's memory limit; see `escapement quota memory`")
         } else if state.executions.keys().any(|id| self.replica.executions.contains_key(id)) {
             Err("another tenant has an open execution with the same ID")
         } else {

@@ -118,6 +118,7 @@ impl Replica {
             quotas,
             deadlines,
             restores,
+            memory,
             // Copied by the functions below.
             tasks: _,
             executions: _,
@@ -125,6 +126,7 @@ impl Replica {
             queue: _,
             agents: _,
             // Derived.
+            accounts: _,
             index: _,
             bloom_index: _,
             interned: _,
@@ -156,13 +158,15 @@ impl Replica {
         self.transfer_agents(source, transfer);
         self.transfer_executions(source, executions, transfer);
         for (id, bulk) in bulks.iter().filter(|(_, bulk)| bulk.tenant == transfer.from) {
+            self.accounts.bulks.add(tenant, bulk.bytes());
             self.bulks.insert(*id, Bulk { tenant, ..bulk.clone() });
         }
         for (id, backfill) in backfills.iter().filter(|(_, backfill)| backfill.tenant == transfer.from) {
             let slot = self.index.get(tenant, backfill.task).unwrap_or(NO_SLOT);
-            self.backfills.insert(*id, Backfill { tenant, slot, ..backfill.clone() });
+            self.insert_backfill(*id, Backfill { tenant, slot, ..backfill.clone() });
         }
         self.quotas.set.extend(quotas.set.get(&transfer.from).map(|quota| (tenant, *quota)));
+        self.memory.high.extend(memory.high.get(&transfer.from).map(|_| tenant));
         self.window.transfer(window, transfer);
         self.publications.transfer(publications, transfer);
         self.calendars.transfer(calendars, transfer);
@@ -218,6 +222,7 @@ impl Replica {
             self.timers.opened(&open);
             self.backlogs.opened(&open, open.slot != NO_SLOT);
             self.quotas.opened(&open);
+            self.accounts.opened(&open);
             self.executions.insert(open.id, open);
         }
     }

@@ -32,6 +32,7 @@ mod legal_holds;
 mod limits;
 mod loans;
 mod losses;
+mod memory;
 mod monitors;
 mod moves;
 mod notifications;
@@ -51,6 +52,7 @@ mod restoring;
 mod search;
 mod security;
 mod shards;
+mod snapshots;
 mod tenants;
 mod test_histories;
 mod timers;
@@ -311,7 +313,11 @@ pub(super) fn status_of_last(world: &World, task: TaskId) -> Option<Status> {
 
 /// The state after a snapshot round trip.
 pub(super) fn restored(replica: &Replica) -> Replica {
-    let mut bytes = Vec::new();
-    replica.freeze().write_to(&mut bytes).expect("memory");
-    Replica::restore(&mut bytes.as_slice()).expect("sound")
+    let is_newest = replica.format() == crate::codec::VERSION;
+    let bytes = if is_newest { snapshots::in_parts(replica, 64) } else { tenants::snapshot(replica) };
+    let restored = Replica::restore(&mut bytes.as_slice()).expect("sound");
+    for tenant in (0..).map(TenantId).take(replica.tenants().len()).map(Some).chain([None]) {
+        assert_eq!(restored.memory_usage(tenant), replica.memory_usage(tenant), "the account of {tenant:?}");
+    }
+    restored
 }

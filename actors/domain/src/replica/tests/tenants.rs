@@ -23,7 +23,7 @@ fn delete(world: &mut World) -> Result<Accepted, Rejection> {
     world.apply(&command).outcome
 }
 
-fn send(world: &mut World, tenant: &str, request: Request) -> Accepted {
+pub(super) fn send(world: &mut World, tenant: &str, request: Request) -> Accepted {
     let mut command = world.client_command(tenant, request);
     if let Origin::Client(client) = &mut command.origin {
         client.idempotency =
@@ -38,14 +38,14 @@ fn waiting(name: &str) -> Definition {
     Definition { name: name.into(), action, calendars: vec![PLANTED.into()], ..definition() }
 }
 
-fn calendar() -> Calendar {
+pub(super) fn calendar() -> Calendar {
     let description = PLANTED.into();
     let mode = CalendarMode::Exclude;
     let timezone = None;
     Calendar { description, mode, timezone, days: Vec::new(), windows: Vec::new() }
 }
 
-fn snapshot(replica: &Replica) -> Vec<u8> {
+pub(super) fn snapshot(replica: &Replica) -> Vec<u8> {
     let mut bytes = Vec::new();
     replica.freeze().write_to(&mut bytes).expect("memory");
     bytes

@@ -6,7 +6,7 @@ use crate::limits::CREATES_PER_COMMAND_MAX;
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
 
-fn keyed(mut command: Command, id: u128, key: &str, digest: u8) -> Command {
+pub(super) fn keyed(mut command: Command, id: u128, key: &str, digest: u8) -> Command {
     if let Origin::Client(client) = &mut command.origin {
         client.command = CommandId(id);
         client.idempotency = Some(Idempotency { key: key.into(), digest: [digest; 32] });

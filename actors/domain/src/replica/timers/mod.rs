@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Replica;
+use super::accounts::Tally;
 use super::backlog::BACKLOG_SINCE;
+use super::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::JOBS_PER_TASK_MAX;
@@ -31,6 +33,7 @@ pub(super) struct Timers {
     firsts: BTreeSet<(Timestamp, TaskKey)>,
     open: BTreeMap<TaskKey, BTreeSet<ExecutionId>>,
     count: usize,
+    pub(super) held: Tally,
 }
 
 impl Timers {
@@ -51,7 +54,9 @@ impl Timers {
         let first = |pending: &PendingTimers| pending.first().map(|timer| (timer.id().at, task));
         let before = first(pending);
         self.count -= pending.count();
+        let bytes = pending.bytes();
         change(pending);
+        self.held.replace(task.0, bytes, pending.bytes());
         self.count += pending.count();
         let after = first(pending);
         if before != after {
@@ -92,6 +97,7 @@ impl Timers {
     pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         for (task, pending) in transfer.entries(&source.pending) {
             self.count += pending.count();
+            self.held.add(task.0, pending.bytes());
             self.firsts.extend(pending.first().map(|timer| (timer.id().at, task)));
             self.pending.insert(task, pending);
         }
@@ -142,6 +148,8 @@ impl Replica {
             Some("the task has too many open executions")
         } else if self.is_at_quota(task.tenant) || self.holds_too_many_values(task.tenant) {
             Some("the tenant is at its quota of open executions")
+        } else if self.is_overdrawn(task.tenant) && self.open_count(task) >= OVERDRAWN_OPEN_MAX {
+            Some("the memory limit is exceeded, so they wait for the task's open executions")
         } else {
             None
         }

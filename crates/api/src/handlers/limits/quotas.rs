@@ -1,9 +1,11 @@
-//! Handlers for tenant quotas.
+//! Handlers for tenant quotas and memory limits.
 
 use actix_web::HttpResponse;
 use escapement_domain::quota::Quota as Bounds;
 use escapement_responses::List;
+use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::limits::quota::Quota;
+use escapement_service::limits::memory::{MemoryConfiguration, memory_settings};
 use escapement_service::limits::quota_input::{QuotaBounds, quota, quota_tenant};
 
 use crate::cursor::Listing;
@@ -65,6 +67,39 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     let tenant = tenant_of(&call)?;
     call.service.limit_service().put_quota(&caller, &tenant, Bounds::default()).await?;
     Ok(HttpResponse::NoContent().finish())
+}
+
+/// Returns the memory that tenants hold in the replicated state, and its limits.
+#[utoipa::path(
+    get, path = "/api/cluster/memory", tag = "limits",
+    params(ReadConsistency),
+    responses((status = 200, description = "The limits and their usage", body = MemoryStatus))
+)]
+pub(crate) async fn get_memory(call: Call) -> HandlerResult {
+    let mut parameters = call.parameters()?;
+    let caller = call.reader(&mut parameters);
+    parameters.finish()?;
+    Ok(HttpResponse::Ok().json(MemoryStatus::from(call.service.limit_service().memory(&caller).await?)))
+}
+
+/// Sets the memory limits and whether they are enforced, replacing the previous settings.
+#[utoipa::path(
+    put, path = "/api/cluster/memory", tag = "limits",
+    params(IdempotencyKey),
+    request_body = MemoryConfiguration,
+    responses(
+        (status = 200, description = "The limits and their usage", body = MemoryStatus),
+        (status = 403, description = "Requires the cluster-admin role"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn put_memory(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let caller = call.writer(Some(node))?;
+    let settings = memory_settings(node).map_err(Problem::invalid)?;
+    let view = call.service.limit_service().configure_memory(&caller, settings).await?;
+    Ok(HttpResponse::Ok().json(MemoryStatus::from(view)))
 }
 
 fn tenant_of(call: &Call) -> Result<String, Problem> {

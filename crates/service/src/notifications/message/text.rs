@@ -176,6 +176,7 @@ fn noun(event: &str) -> &'static str {
     [
         ("Agent", "agent"),
         ("Shard", "shard"),
+        ("Memory", "tenant"),
         ("Alert", "alert"),
         ("Queue", "queue"),
         ("Breaker", "target"),
@@ -222,6 +223,8 @@ fn verb_phrase(event: &str) -> &str {
         "AgentUnblocked" => "can start work again",
         "ShardUnconfirmed" => "did not respond after a cold start",
         "ShardConfirmed" => "has responded",
+        "MemoryHigh" => "is near its memory limit",
+        "MemoryRecovered" => "is no longer near its memory limit",
         "AttemptUnreachable" => "is out of contact",
         "AttemptReachable" => "is in contact again",
         "BreakerOpened" => "is blocked by its circuit breaker",

@@ -30,6 +30,7 @@ use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::Replica;
+use crate::replica::accounts::Tally;
 use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
@@ -43,6 +44,7 @@ pub(in crate::replica) struct Workflows {
     due: BTreeMap<TenantId, DueRuns>,
     /// Plans by the digest of their definition, so that runs share them. It does not affect behaviour.
     plans: BTreeMap<Hash, Weak<Plan>>,
+    pub(in crate::replica) held: Tally,
 }
 
 /// One tenant's runs that have a next move.
@@ -81,13 +83,23 @@ impl Workflows {
     /// Adds a run from a snapshot.
     pub(in crate::replica) fn restore(&mut self, id: ExecutionId, mut run: WorkflowRun) {
         run.replan(self.plan_of(&run.definition));
-        self.runs.insert(id, Arc::new(run));
+        self.insert(id, run);
         self.change(id, |_| {});
+    }
+
+    fn insert(&mut self, id: ExecutionId, mut run: WorkflowRun) {
+        run.measure_values();
+        run.counted_bytes = run.bytes();
+        self.held.add(run.tenant, run.counted_bytes);
+        if let Some(replaced) = self.runs.insert(id, Arc::new(run)) {
+            self.held.remove(replaced.tenant, replaced.counted_bytes);
+        }
     }
 
     /// Forgets a run.
     pub(in crate::replica) fn forget(&mut self, id: ExecutionId) {
         if let Some(run) = self.runs.remove(&id) {
+            self.held.remove(run.tenant, run.counted_bytes);
             self.unlist(run.tenant, id);
         }
     }
@@ -95,6 +107,7 @@ impl Workflows {
     /// Forgets the runs of a deleted tenant.
     pub(in crate::replica) fn forget_tenant(&mut self, tenant: TenantId) {
         self.runs.retain(|_, run| run.tenant != tenant);
+        self.held.forget(tenant);
         self.due.remove(&tenant);
     }
 
@@ -102,6 +115,8 @@ impl Workflows {
         let Some(run) = self.runs.get_mut(&id).map(Arc::make_mut) else { return };
         change(run);
         run.end_matrices();
+        let bytes = run.bytes();
+        self.held.replace(run.tenant, std::mem::replace(&mut run.counted_bytes, bytes), bytes);
         let (tenant, next) = (run.tenant, run.next_move());
         let is_growing =
             matches!(next, Some(Move::Decide(_) | Move::StartItem(..))) && run.open_steps().next().is_some();
@@ -114,8 +129,10 @@ impl Workflows {
 
     pub(in crate::replica) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         for (id, run) in source.runs.iter().filter(|(_, run)| run.tenant == transfer.from) {
-            self.runs.insert(*id, run.clone());
-            self.change(*id, |run| run.tenant = transfer.to);
+            let mut run = (**run).clone();
+            run.tenant = transfer.to;
+            self.insert(*id, run);
+            self.change(*id, |_| {});
         }
     }
 }
@@ -198,7 +215,7 @@ impl Replica {
                         plan,
                         requesters,
                     );
-                    self.workflows.runs.insert(*execution, Arc::new(run));
+                    self.workflows.insert(*execution, run);
                 }
                 let is_called = open.caller().is_some();
                 self.workflows.change(*execution, |run| (run.round, run.is_called) = (*attempt, is_called));
@@ -253,7 +270,7 @@ impl Replica {
                 let mut resumed =
                     WorkflowRun::new(tenant, *version, definition.clone(), plan, requesters.clone());
                 resumed.keep(kept, *from);
-                self.workflows.runs.insert(*run, Arc::new(resumed));
+                self.workflows.insert(*run, resumed);
             }
             WorkflowEvent::ApprovalRequested { .. } | WorkflowEvent::ApprovalDecided { .. } => {}
         }

@@ -14,6 +14,7 @@ use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::{self, Bug};
 use crate::record::Hash;
+use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::task::sealed::Sealed;
 use crate::template::first_line;
 use crate::workflow::{KeptStep, Matrix, Plan, PlannedStep, RetryFrom, item_label};
@@ -52,6 +53,9 @@ pub struct WorkflowRun {
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
+    /// What it counts in its tenant's account.
+    #[serde(skip)]
+    pub(super) counted_bytes: usize,
 }
 
 /// The progress of one step.
@@ -87,6 +91,9 @@ pub(super) struct StepState {
     /// The digest of the matrix to which the kept items belong, if it may have changed since.
     #[serde(with = "Since::<23>")]
     kept_matrix: Option<Hash>,
+    /// The bytes of its matrix and its retry items, which are too many to measure after each change.
+    #[serde(skip)]
+    value_bytes: usize,
 }
 
 /// What a run does next.
@@ -137,7 +144,24 @@ impl WorkflowRun {
             first_failure: None,
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
+            counted_bytes: 0,
         }
+    }
+
+    pub(super) fn measure_values(&mut self) {
+        self.steps.iter_mut().for_each(StepState::measure_values);
+    }
+
+    /// The definition stands for the plan.
+    pub(super) fn bytes(&self) -> usize {
+        let mut bytes = RUN_BYTES + self.definition.size();
+        for step in &self.steps {
+            bytes += RUN_BYTES + step.value_bytes;
+            if step.result_bytes > 0 && !step.has_too_long_results() {
+                bytes += VALUE_BYTES * step.results.len() + step.result_bytes as usize;
+            }
+        }
+        bytes
     }
 
     /// Rebuilds what a snapshot omits.
@@ -274,6 +298,7 @@ impl WorkflowRun {
         state.items = Some(matrix.items());
         state.matrix = Some(matrix.clone());
         state.matrix_record = sequence;
+        state.measure_values();
         state.continue_from(0);
         if self.plan.steps[step].each_host.is_some() {
             let kept = u32::try_from(state.kept_items.len()).unwrap_or(u32::MAX);
@@ -352,6 +377,7 @@ impl WorkflowRun {
                 let otherwise = if is_cut_short { Status::Cancelled } else { Status::Succeeded };
                 state.status = Some(state.unsuccessful.unwrap_or(otherwise));
                 state.matrix = None;
+                state.measure_values();
                 state.kept_items.clear();
             }
         }
@@ -378,6 +404,12 @@ impl WorkflowRun {
 }
 
 impl StepState {
+    fn measure_values(&mut self) {
+        let values =
+            self.matrix.iter().flat_map(|matrix| matrix.all_values()).chain(self.retry_items.values());
+        self.value_bytes = values.map(|value| VALUE_BYTES + value.size()).sum();
+    }
+
     fn continue_from(&mut self, item: u32) {
         self.next_item = (item..u32::MAX).find(|item| !self.kept_items.contains(item)).unwrap_or(item);
     }

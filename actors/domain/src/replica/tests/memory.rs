@@ -1,0 +1,196 @@
+//! Memory accounts and their limits, and the compact deduplication window.
+
+use super::window::keyed;
+use super::*;
+use crate::codec::Since;
+use crate::event::SkipReason;
+use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
+use crate::memory::{FORMAT, MemoryRequest, MemorySettings};
+use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
+use crate::task::parameters::Parameter;
+use crate::timer::{DueTime, NewTimer, TimerRequest};
+
+const JOB: TaskId = TaskId(1);
+const RUN: Request = Request::RunTask { task: JOB };
+const DEFAULT_BYTES: usize = 3_700;
+
+fn job() -> Definition {
+    let default = Some(format!("{:?}", "x".repeat(DEFAULT_BYTES)));
+    let parameters = [("text".into(), Parameter { schema: "{}".into(), default, from: None })].into();
+    Definition { action: Action::Queue { queue: "jobs".into(), payload: None }, parameters, ..definition() }
+}
+
+pub(super) fn adopt(world: &mut World, version: u8) {
+    world.scheduler(Request::AdoptFormat { version, since: Since }).expect("adopted");
+}
+
+fn submit(world: &mut World, request: MemoryRequest) -> Vec<&'static str> {
+    world.scheduler(Request::Memory(request, Since)).expect("accepted");
+    world.names()
+}
+
+/// A cluster that may hold 120,000 bytes, and each tenant 90,000.
+fn world_from(format: u8) -> World {
+    let mut world = World::new();
+    adopt(&mut world, format);
+    adopt(&mut world, FORMAT);
+    submit(&mut world, MemoryRequest::Report(NodeId(1), Some(400_000)));
+    world.create(JOB.0, &job(), Some(1_000_000));
+    world
+}
+
+/// Starts jobs until one is refused, and returns their number and whether the sum was full.
+fn fill(world: &mut World, tenant: &str) -> (usize, bool) {
+    for started in 0..100 {
+        let command = world.client_command(tenant, RUN);
+        if let Err(Rejection::MemoryFull(pressure, _)) = world.apply(&command).outcome {
+            return (started, pressure.is_cluster);
+        }
+    }
+    panic!("nothing was refused");
+}
+
+fn lease(most: u32) -> Request {
+    Request::Lease { queue: "jobs".into(), worker: "w".into(), most, lease: Span::hours(1), wait: Span::ZERO }
+}
+
+fn complete(world: &mut World, leased: Result<Accepted, Rejection>) {
+    let Ok(Accepted::Leased(leased)) = leased else { panic!("{leased:?}") };
+    for (execution, token) in leased {
+        let outcome = AttemptOutcome::Succeeded(None);
+        world.client(Request::CompleteAttempt { execution, token, outcome }).expect("completed");
+    }
+}
+
+fn drain(world: &mut World) {
+    let leased = world.client(lease(100));
+    complete(world, leased);
+}
+
+fn with_key(world: &mut World, request: Request, key: &str, digest: u8) -> CommandResponse {
+    let command = world.client_command("acme", request);
+    world.apply(&keyed(command, world.commands, key, digest))
+}
+
+fn pass_minutes(world: &mut World, minutes: u32) {
+    for _ in 0..minutes {
+        world.now += 60_000;
+        let [commands, keys] = [COMMAND_WINDOW, IDEMPOTENCY_WINDOW].map(|it| Timestamp(world.now).minus(it));
+        world.scheduler(Request::AdvanceWindow { commands, keys }).expect("advanced");
+    }
+    world.replica = restored(&world.replica);
+}
+
+#[test]
+fn a_full_account_refuses_new_work_until_its_work_has_drained() {
+    let mut world = world_from(FORMAT);
+    let first = with_key(&mut world, RUN, "first", 1);
+    let (started, is_cluster) = fill(&mut world, "acme");
+    assert!(started * DEFAULT_BYTES < 90_000 && !is_cluster, "defaults count: {started} started");
+    assert_eq!(submit(&mut world, MemoryRequest::Review), ["MemoryHigh"]);
+    world.replica = restored(&world.replica);
+    assert!(!world.replica.needs_memory_review());
+
+    assert_eq!(with_key(&mut world, RUN, "first", 1), first);
+    assert!(matches!(with_key(&mut world, RUN, "later", 1).outcome, Err(Rejection::MemoryFull(..))));
+    let usage = world.replica.memory_usage(None);
+    world.client(Request::DeleteCalendar { name: "x".repeat(1_000).into() }).expect_err("unknown");
+    assert_eq!(world.replica.memory_usage(None), usage);
+    world.fire(JOB, 1_000_000, Some(1_001_000));
+    assert_eq!(
+        world.count(|it| matches!(it, Event::TaskSkipped { reason: SkipReason::MemoryFull(_), .. })),
+        1
+    );
+
+    drain(&mut world);
+    assert_eq!(world.replica.memory_usage(None).executions, 0);
+    assert_eq!(submit(&mut world, MemoryRequest::Review), ["MemoryRecovered"]);
+    assert!(with_key(&mut world, RUN, "later", 1).outcome.is_ok(), "a refusal does not bind its key");
+}
+
+#[test]
+fn a_full_tenant_leaves_the_rest_of_the_cluster_limit_to_others() {
+    let mut world = world_from(FORMAT);
+    fill(&mut world, "acme");
+    tenants::send(&mut world, "beta", Request::CreateTasks(vec![new_task(JOB.0, &job(), None)]));
+    assert!(matches!(fill(&mut world, "beta"), (1..7, true)));
+}
+
+#[test]
+fn an_upgraded_cluster_only_warns_until_the_limit_is_enforced() {
+    let mut world = world_from(FORMAT - 1);
+    (0..20).for_each(|_| drop(world.client(RUN).expect("accepted")));
+    assert!(submit(&mut world, MemoryRequest::Review).contains(&"MemoryHigh"));
+
+    submit(&mut world, MemoryRequest::Configure(MemorySettings::new(true, None, None)));
+    assert_eq!(fill(&mut world, "acme"), (0, false));
+}
+
+#[test]
+fn the_limits_follow_the_smallest_member() {
+    let mut world = world_from(FORMAT);
+    for (bytes, expected) in [(Some(900_000), 120_000), (Some(200_000), 60_000), (None, 120_000)] {
+        submit(&mut world, MemoryRequest::Report(NodeId(2), bytes));
+        assert_eq!(world.replica.memory_limits().cluster_bytes, Some(expected));
+    }
+}
+
+#[test]
+fn due_timers_of_a_full_account_fire_as_fast_as_their_executions_end() {
+    let mut world = world_from(FORMAT);
+    let task = world.create(2, &Definition { trigger: Trigger::Timer { since: Since }, ..job() }, None);
+    let set = |keys: std::ops::Range<u32>| {
+        let due = DueTime::In(Span::ZERO);
+        let timer =
+            |key: u32| NewTimer { key: key.to_string().into(), due, max_delay: None, parameters: None };
+        Request::Timer(TimerRequest::Set { task, timers: keys.map(timer).collect() }, Since)
+    };
+    world.client(set(0..250)).expect("set");
+    fill(&mut world, "acme");
+    assert!(matches!(world.client(set(250..251)), Err(Rejection::MemoryFull(..))));
+    world.client(set(0..1)).expect("a pending timer can be postponed");
+
+    for _ in 0..4 {
+        world
+            .scheduler(Request::Timer(TimerRequest::Fire { until: Timestamp(world.now) }, Since))
+            .expect("fired");
+        assert!(world.replica.open_count(world.task(task)) <= OVERDRAWN_OPEN_MAX);
+        drain(&mut world);
+    }
+    assert_eq!(world.count(|event| event.timer().is_some()), 250);
+    assert_eq!(world.replica.memory_usage(None).timers, 0);
+}
+
+#[test]
+fn a_key_is_remembered_for_an_hour_across_the_upgrade_whatever_its_length() {
+    let mut world = World::new();
+    adopt(&mut world, FORMAT - 1);
+    world.create(JOB.0, &job(), None);
+    let long = "k".repeat(255);
+    let earlier = with_key(&mut world, RUN, "earlier", 1);
+    adopt(&mut world, FORMAT);
+    let later = with_key(&mut world, RUN, &long, 1);
+
+    pass_minutes(&mut world, 60);
+    assert!(world.replica.memory_usage(None).requests < 100);
+    for (key, first) in [("earlier", earlier), (&long, later)] {
+        assert_eq!(with_key(&mut world, RUN, key, 1), first);
+        assert_eq!(with_key(&mut world, RUN, key, 2).outcome, Err(Rejection::KeyReused));
+    }
+
+    pass_minutes(&mut world, 1);
+    assert!(world.replica.window().is_empty());
+}
+
+#[test]
+fn the_key_of_a_lease_outlives_its_command_only_while_an_attempt_is_held() {
+    let mut world = world_from(FORMAT);
+    world.client(RUN).expect("accepted");
+    let leased = with_key(&mut world, lease(1), "lease", 1);
+    pass_minutes(&mut world, 20);
+    assert_eq!(with_key(&mut world, lease(1), "lease", 1), leased);
+
+    complete(&mut world, leased.outcome);
+    pass_minutes(&mut world, 11);
+    assert!(world.replica.window().is_empty());
+}

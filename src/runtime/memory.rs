@@ -1,0 +1,99 @@
+//! Records this node's memory in the log, from which the memory limits derive. The leader also removes former members, and
+//! has the accounts reviewed.
+
+use std::path::Path;
+use std::time::Duration;
+
+use escapement_actors::ports::Log as _;
+use escapement_domain::memory::{FORMAT, MemoryRequest};
+use escapement_node::assembly::Node;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Sizes are rounded down to this, because the kernel's figure varies a little between boots.
+const GRANULARITY_BYTES: u64 = 16 << 20;
+
+pub(super) fn keep_limits_current(node: &Node) -> impl Future<Output = ()> + use<> {
+    let id = node.id;
+    let machine = node.machine.clone();
+    let service = node.service.clone();
+    let group = node.group.clone();
+    let leadership = node.log.leadership();
+    let bytes = own_memory();
+    if bytes.is_none() {
+        tracing::warn!("cannot read this node's memory size: set a limit with `escapement quota memory`");
+    }
+
+    async move {
+        let mut applied = machine.watch_applied();
+        while machine.read(|state| state.format() < FORMAT) && applied.changed().await.is_ok() {}
+
+        loop {
+            let members = group.status().members;
+            let is_leader = leadership.borrow().leading;
+            let request = machine.read(|state| {
+                if members.contains_key(&id.0) && state.node_memory().get(&id) != bytes.as_ref() {
+                    return Some(MemoryRequest::Report(id, bytes));
+                }
+                match state.node_memory().keys().find(|node| !members.contains_key(&node.0)) {
+                    _ if !is_leader => None,
+                    Some(former) => Some(MemoryRequest::Report(*former, None)),
+                    None => state.needs_memory_review().then_some(MemoryRequest::Review),
+                }
+            });
+
+            if let Some(request) = request
+                && let Err(error) = service.limit_service().submit_memory_request(id, request).await
+            {
+                tracing::debug!(%error, "cannot update the memory limits; will retry");
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+/// The bytes that this process may use.
+pub(super) fn own_memory() -> Option<u64> {
+    memory_below(Path::new("/"))
+}
+
+/// The machine's memory, or the lowest limit of this process's cgroup and its ancestors.
+fn memory_below(root: &Path) -> Option<u64> {
+    let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
+    let total = |line: &str| line.strip_prefix("MemTotal:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
+    let mut sizes =
+        Vec::from_iter(read(Path::new("proc/meminfo")).lines().find_map(total).map(|kib| kib << 10));
+
+    for line in read(Path::new("proc/self/cgroup")).lines() {
+        let (mount, file, own) = match line.split_once(':').and_then(|(_, rest)| rest.split_once(":/")) {
+            Some(("", own)) => ("sys/fs/cgroup", "memory.max", own),
+            Some(("memory", own)) => ("sys/fs/cgroup/memory", "memory.limit_in_bytes", own),
+            _ => continue,
+        };
+        for cgroup in Path::new(own).ancestors() {
+            sizes.extend(read(&Path::new(mount).join(cgroup).join(file)).trim().parse::<u64>());
+        }
+    }
+    sizes.into_iter().min().map(|bytes| bytes - bytes % GRANULARITY_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_of_the_machine_and_the_cgroups_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text, expected) in [
+            ("proc/self/cgroup", "4:memory:/docker/1\n0::/pod/node\n", None),
+            ("proc/meminfo", "MemTotal:        8388700 kB\nMemFree: 1 kB\n", Some(8 << 30)),
+            ("sys/fs/cgroup/pod/node/memory.max", "max\n", Some(8 << 30)),
+            ("sys/fs/cgroup/pod/memory.max", "2147483648\n", Some(2 << 30)),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n", Some(1 << 30)),
+        ] {
+            let path = root.path().join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+            assert_eq!(memory_below(root.path()), expected, "{file}");
+        }
+    }
+}
