@@ -21,6 +21,7 @@ mod modes;
 mod observer;
 mod ping_keys;
 mod port;
+mod readiness;
 mod reloading;
 mod reports;
 mod retention;

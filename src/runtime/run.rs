@@ -50,6 +50,7 @@ use super::host::NodeHost;
 use super::keys::{data_keys, watch_token_keys};
 use super::observer::{count_outcomes, sample_raft_on_scrape};
 use super::ping_keys::store_migrated_ping_keys;
+use super::readiness::{OPTIONAL_STEP_TIMEOUT, registration};
 use super::reloading::Reloader;
 use super::retention::{EventRetention, Retention};
 use super::run_error::{RunError, listen_error, system};
@@ -327,11 +328,11 @@ async fn serve(
     storage.declare_derived().map_err(system("cannot write the read models"))?;
     let options = serve_options(&config, &node_config, &tls, once, traces.spans.clone())?;
     let service = node.service.clone();
-    let id = node_config.id;
-    let changed = Arc::new(move |source: &str| service.audit_service().record_key_change(id, source));
+    let changed = Arc::new(move |source: &str| service.audit_service().record_key_change(node.id, source));
     let keys = watch_token_keys(config.keys.clone(), keys, &node_config.data, changed)
         .map_err(ServeError::Client)?;
     store_migrated_ping_keys(node.service.clone(), &keys);
+    node.service.set_starting(true);
     let server = shards::serve_api(&config, listener, &node.service, &keys, &metrics, options)?;
     let certificates = Certificates::watch(tls, server.control());
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone());
@@ -539,14 +540,19 @@ fn log_options(config: &Config) -> Options {
     }
 }
 
-/// A single node waits until it leads. A member of a cluster announces its address.
+/// A single node waits until it leads and has registered. A member of a cluster announces its address.
 async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership) {
     if membership == Membership::Alone {
         let mut leadership = escapement_actors::ports::Log::leadership(&*node.log);
         let _ = leadership.wait_for(|now| now.leader.is_some()).await;
+        // Bounded, because signals and failures are handled only afterwards.
+        let _ = tokio::time::timeout(OPTIONAL_STEP_TIMEOUT, registration(node, config)).await;
     } else {
         actix_web::rt::spawn(announce_address(node.group.clone(), config.id, address_of(config)));
     }
+
+    let service = node.service.clone();
+    actix_web::rt::spawn(registration(node, config).map(move |()| service.set_starting(false)));
 }
 
 /// Samples the gauges once per second.

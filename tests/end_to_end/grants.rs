@@ -6,14 +6,14 @@ use crate::harness::api::text;
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{event_log, executions, manual, script, with};
 use crate::harness::program::run_cli;
-use crate::harness::wait::{eventually, until};
+use crate::harness::wait::eventually;
 
 #[test]
 fn a_colleague_runs_a_granted_job_by_name_and_their_reads_are_recorded() {
     let cluster = Cluster::start(1);
     let admin = cluster.any();
     let grant = ["access", "grant", "key:rita", "--role", "runner", "--label", "job=patch"];
-    until("the cluster has adopted its format", || run_cli(&admin, &grant, None).code == 0);
+    run_cli(&admin, &grant, None).expect(0);
     let rita = admin.with_token(
         run_cli(&admin, &["token", "create", "--name", "rita", "--no-role"], None).expect(0).out.trim(),
     );

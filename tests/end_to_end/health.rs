@@ -4,6 +4,7 @@
 use serde_json::Value;
 
 use crate::harness::cluster::Cluster;
+use crate::harness::development::Development;
 use crate::harness::metrics::{await_metric, metric};
 use crate::harness::program::run_cli;
 use crate::harness::wait::until;
@@ -51,4 +52,16 @@ fn the_last_follower_does_not_report_a_dead_leader() {
     cluster.kill(cluster.follower_except(survivor));
     cluster.kill(leader);
     assert_no_leader_is_reported(&cluster, survivor);
+}
+
+#[test]
+fn a_ready_node_has_registered_its_current_configuration() {
+    let mut development = Development::start();
+    for slots in 1..=4 {
+        development.restart_as(|mut command| {
+            command.env("ESCAPEMENT__EXECUTION__SLOTS", slots.to_string());
+            command
+        });
+        assert_eq!(development.api().get("/api/workers")["items"][0]["slots"], slots);
+    }
 }

@@ -24,7 +24,6 @@ const RUN_ID: &str = "7b3e1c52-9d04-4f6a-8c11-52e0a9d4b7f3";
 fn create(api: &Api, name: &str, options: &[&str]) -> (String, String) {
     let arguments = [&["-o", "json", "task", "create", name, "--pinged"], options].concat();
     let task = text(&run_cli(api, &arguments, None).expect(0).json(), "id");
-    until("the format has monitors", || api.send("GET", "/api/monitors", &[], None).status == 200);
     (task, path_of(&run_cli(api, &["monitor", "url", name], None).expect(0).out))
 }
 

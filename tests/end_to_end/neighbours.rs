@@ -6,7 +6,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
     await_count, await_status, every_second, executions, manual, noop, run, with,
 };
-use crate::harness::wait::{millis, until};
+use crate::harness::wait::millis;
 
 fn named(count: usize, value: &Value) -> Map<String, Value> {
     (0..count).map(|number| (format!("n{number}"), value.clone())).collect()
@@ -18,9 +18,6 @@ fn a_task_stays_on_time_while_another_tenant_combines_features_at_their_limits()
     let cluster = Cluster::start(1);
     let [quiet, busy] =
         ["quiet", "busy"].map(|tenant| cluster.any().with_token(&cluster.mint("ada", tenant, &["admin"])));
-    until("the cluster has adopted its format", || {
-        busy.send("DELETE", "/api/grants/none", &[], None).status == 404
-    });
     let queued = json!({ "type": "queue", "queue": "unattended" });
     let step = json!({ "matrix": { "large": "{{parameters.large}}", "n": "{{parameters.list}}" }, "action": queued });
     let parameters = json!({ "large": { "default": ["x".repeat(60_000)] }, "list": { "default": Vec::from_iter(0..1_000) } });

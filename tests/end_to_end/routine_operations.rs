@@ -76,7 +76,6 @@ fn a_removed_node_gets_no_work_stops_its_own_and_refuses_writes() {
 fn a_node_that_removes_itself_is_in_the_audit_log_and_a_refused_removal_drains_nothing() {
     let mut cluster = Cluster::start(3);
     cluster.make_leader(1);
-    until("every node is a worker", || items(&cluster.api(1).get("/api/workers")).len() == 3);
     cluster.kill(3);
     run_cli(&cluster.api(1), &["cluster", "remove-node", "2"], None).expect(1);
     assert!(!cluster.status(1)["warnings"].to_string().contains("drained"));

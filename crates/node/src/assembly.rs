@@ -30,6 +30,7 @@ use escapement_service::notifications::Messenger;
 use escapement_service::test_results::TestResultService;
 use escapement_service::{Configuration, Service, ServiceDependencies};
 use escapement_telemetry::{Spans, TracedLeader};
+use futures::future::LocalBoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -187,6 +188,7 @@ pub struct Node {
     pub service: Service,
     leadership: watch::Receiver<Leadership>,
     divergence: DivergenceDetector,
+    formats: FormatNegotiator,
     /// Peer requests are served while this is held.
     _peers: Arc<PeerRpcHandler>,
 }
@@ -315,6 +317,11 @@ impl Node {
         *self.leadership.borrow()
     }
 
+    /// Resolves when the cluster writes the newest format that every member reads, or if a member does not respond.
+    pub fn format_adopted(&self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(self.formats.clone().adopted())
+    }
+
     /// Resolves with the reason when the node can no longer be trusted; the process must then end.
     #[boxed]
     pub async fn failed(&self) -> String {
@@ -410,7 +417,8 @@ impl Core {
         let service = self.service(&environment);
         self.serve_agents(&service, &environment);
         let timekeeper = self.timekeeper(&environment);
-        tokio::task::spawn_local(self.formats(environment.newest_format).run());
+        let formats = self.formats(environment.newest_format);
+        tokio::task::spawn_local(formats.clone().run());
         let Self {
             node: id,
             machine,
@@ -480,6 +488,7 @@ impl Core {
             service,
             leadership,
             divergence,
+            formats,
             _peers: peers,
         })
     }

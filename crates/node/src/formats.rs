@@ -33,6 +33,7 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
 const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Adopts new format versions.
+#[derive(Clone)]
 pub(crate) struct FormatNegotiator {
     pub(crate) node: NodeId,
     /// The newest version that this node advertises.
@@ -76,6 +77,16 @@ impl FormatNegotiator {
             if matches!(timeout(pause, self.leadership.changed()).await, Ok(Err(_))) {
                 return;
             }
+        }
+    }
+
+    /// Resolves when the version that every member can read is adopted, or at once if a member does not respond.
+    pub(crate) async fn adopted(self) {
+        let mut applied = self.machine.watch_applied();
+        if self.machine.read(Replica::format) < self.newest
+            && let Some(common) = self.common().await
+        {
+            while self.machine.read(Replica::format) < common && applied.changed().await.is_ok() {}
         }
     }
 

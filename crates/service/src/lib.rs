@@ -130,6 +130,8 @@ pub use self::workflows::publications::Published;
 
 /// How long the readiness check waits for a majority.
 const READY_WAIT: Duration = Duration::from_secs(1);
+/// How long it waits for the node's registration. Probes commonly time out after one second.
+const REGISTRATION_WAIT: Duration = Duration::from_millis(500);
 
 /// The dependencies of a service.
 #[derive(Clone)]
@@ -170,6 +172,7 @@ pub struct ServiceDependencies {
 #[derive(Clone)]
 pub struct Service {
     deps: Arc<ServiceDependencies>,
+    is_starting: tokio::sync::watch::Sender<bool>,
     /// Replaces [`ServiceDependencies::rules`] after a reload.
     process_rules: Reloadable<ProcessRules>,
     /// Has the roles that the configuration defines. Only the built-in roles are known without it.
@@ -201,6 +204,7 @@ impl Service {
             process_rules: Reloadable::new(deps.rules.clone()),
             token_keys: Reloadable::new(None),
             deps: Arc::new(deps),
+            is_starting: tokio::sync::watch::Sender::new(false),
             reconciliations: Arc::default(),
             schedules: Arc::default(),
             tails: Arc::default(),
@@ -238,8 +242,13 @@ impl Service {
         &*self.deps.entropy
     }
 
-    /// The readiness check: a majority responds promptly, and the read models are complete. A known leader is
-    /// not enough, because a partitioned leader still believes that it leads.
+    /// Sets whether the node still has to register what it can run, and so is not [ready](Self::ready).
+    pub fn set_starting(&self, is_starting: bool) {
+        self.is_starting.send_replace(is_starting);
+    }
+
+    /// The readiness check: the node has registered, a majority responds promptly, and the read models are complete.
+    /// A known leader is not enough, because a partitioned leader still believes that it leads.
     ///
     /// # Errors
     /// A message that says what is missing.
@@ -255,9 +264,21 @@ impl Service {
             return Err("the read models are still being completed");
         }
         match tokio::time::timeout(READY_WAIT, self.deps.log.read_barrier()).await {
-            Ok(Ok(_)) => Ok(()),
+            Ok(Ok(_)) => self.await_registration().await,
             Ok(Err(SubmitError::NotMember { .. })) => Err("this node was removed from the cluster"),
             Ok(Err(_)) | Err(_) => Err("no leader with a quorum responds"),
+        }
+    }
+
+    async fn await_registration(&self) -> Result<(), &'static str> {
+        let mut is_starting = self.is_starting.subscribe();
+        let has_registered =
+            tokio::time::timeout(REGISTRATION_WAIT, is_starting.wait_for(|it| !it)).await.is_ok();
+        // A shard registers nothing while it waits for the others, and they may reach it only once it is ready.
+        if has_registered || self.deps.machine.is_held() {
+            Ok(())
+        } else {
+            Err("this node has not registered what it can run yet")
         }
     }
 }
