@@ -101,3 +101,18 @@ fn an_older_format_refuses_output_and_keeps_the_lease() {
     assert!(refused.status == 422 && refused.body.contains("format 21"), "{refused:?}");
     succeed(&api, &mine);
 }
+
+#[test]
+fn a_page_of_long_lines_is_read_through_another_node() {
+    let cluster = Cluster::start(2);
+    let api = cluster.api(1);
+    let leased = start_job(&api);
+    let line = "x".repeat(16_000);
+    for from in (0..300).step_by(30) {
+        stored(&api, &leased, from, &[line.as_str(); 30]);
+    }
+    for node in [1, 2] {
+        let lines = cluster.api(node).all(&format!("{}?limit=1000", path(&leased, "logs")));
+        assert_eq!(lines.iter().filter(|it| it["text"] == line).count(), 300);
+    }
+}

@@ -18,6 +18,7 @@ use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::persistence::ANY_SIZE;
 use crate::persistence::damage::{DamageList, DamagedFile, DamagedPart, is_damage, with_file_name};
 use crate::persistence::frames::{self, FrameHeader};
 use crate::persistence::keys::GROUP;
@@ -33,9 +34,6 @@ const EXTENSION: &str = ".base";
 const REPAIR: &str = "events/base.repair";
 /// Size of a chunk.
 const PIECE_BYTES: usize = 1024 * 1024;
-
-/// Maximum size of the header, which lists every tenant.
-const HEADER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Decodes a whole compaction snapshot and returns its header. The caller supplies it, because the sections
 /// after the header belong to the read models.
@@ -76,8 +74,8 @@ impl BaseHeader {
     /// # Errors
     /// Any error from the reader, or [`io::ErrorKind::InvalidData`] if the data is not a compaction snapshot.
     pub fn read(from: &mut dyn Read) -> io::Result<Self> {
-        let part = read_part(from, HEADER_BYTES_MAX as u64)?;
-        codec::decode::<_, HEADER_BYTES_MAX>("compaction snapshot of the event log", &part)
+        let part = read_part(from)?;
+        codec::decode::<_, ANY_SIZE>("compaction snapshot of the event log", &part)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
@@ -95,16 +93,11 @@ pub(crate) fn write_part(part: &[u8], to: &mut dyn Write) -> io::Result<()> {
 }
 
 /// Reads a length-prefixed section.
-pub(crate) fn read_part(from: &mut dyn Read, max_bytes: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read_part(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 8];
     from.read_exact(&mut length)?;
     let length = u64::from_be_bytes(length);
-    if length > max_bytes {
-        let detail = format!(
-            "a section of the event log's compaction snapshot has an invalid length of {length} bytes"
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
-    }
+    // The buffer grows with the bytes that exist, so a false length allocates nothing.
     let mut part = Vec::new();
     from.take(length).read_to_end(&mut part)?;
     if part.len() as u64 == length { Ok(part) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
@@ -326,5 +319,19 @@ impl IncomingBase {
         files.behind(Box::new(job)).await?;
         let found = published.lock().take();
         found.ok_or_else(|| io::Error::other("the compaction snapshot was not published"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_section_of_any_size_is_read_and_a_false_length_is_an_error() {
+        let mut bytes = Vec::new();
+        write_part(&vec![7; 5 << 20], &mut bytes).expect("memory");
+        assert_eq!(read_part(&mut &bytes[..]).expect("whole").len(), 5 << 20);
+        bytes[..8].fill(0xff);
+        assert!(is_damage(&read_part(&mut &bytes[..]).expect_err("truncated")));
     }
 }

@@ -10,6 +10,7 @@ use escapement_domain::codec::{self, CodecError};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{self, ChainHead, Hash, Record, RecordHeader, event_in, link, version_of};
 
+use crate::persistence::ANY_SIZE;
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
 /// Maximum size of a block. A larger record gets a block of its own.
@@ -17,9 +18,6 @@ pub const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 const VERSION: u8 = 1;
 const HASH_BYTES: usize = 32;
-/// Maximum size of a header, which holds user and request names. Generous, because only fetched data can
-/// exceed it.
-const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// The first byte of a copied record's prefix. A header starts with a varint, which never starts with this byte.
 const COPIED: u8 = 0xFF;
 
@@ -220,8 +218,7 @@ pub(crate) fn first_sequence(bytes: &[u8]) -> Option<u64> {
 
 fn header_of(frame: &Frame<'_>) -> Result<RecordHeader, CodecError> {
     let version = version_of(frame.body);
-    let decode =
-        |bytes: &[u8]| codec::decode_body::<RecordHeader, HEADER_BYTES_MAX>("record header", version, bytes);
+    let decode = |bytes: &[u8]| codec::decode_body::<RecordHeader, ANY_SIZE>("record header", version, bytes);
     let Some((local, original)) = split_prefix(frame.header) else { return decode(frame.header) };
     Ok(decode(original)?.copied_to(local.tenant, local.log_index, local.ordinal, local.is_first))
 }

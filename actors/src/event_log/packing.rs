@@ -4,10 +4,9 @@
 //! This lets the hash chain be verified without the bodies. Record hashes are recomputed from the hash before
 //! the block. Only a prefix of each is stored, to identify a modified record.
 
-use escapement_domain::limits::EVENT_BYTES_MAX;
 use escapement_domain::record::{Hash, digest_of, link_encoded, version_of};
 
-use super::block::{self, BLOCK_BYTES_MAX, Frame};
+use super::block::{self, Frame};
 use crate::persistence::parts;
 
 /// A malformed block, stored unchanged.
@@ -18,10 +17,6 @@ const SPLIT: u8 = 1;
 const HASH_PREFIX_BYTES: usize = 4;
 /// Bytes before each header: two lengths and a version.
 const BEFORE_HEADER: usize = 9;
-/// Maximum decoded size of a part: a record that fills a block, plus its header.
-const PART_BYTES_MAX: usize = 2 * EVENT_BYTES_MAX;
-
-const _: () = assert!(BLOCK_BYTES_MAX <= EVENT_BYTES_MAX, "a part holds the longest record, and so a block");
 
 /// Encodes a block for a segment.
 pub(super) fn pack(block: &[u8]) -> Vec<u8> {
@@ -82,10 +77,10 @@ fn split(block: &[u8]) -> Option<Vec<u8>> {
 pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
     let (form, mut rest) = packed.split_first().ok_or("the block is empty")?;
     match *form {
-        VERBATIM => parts::take(&mut rest, usize::MAX),
+        VERBATIM => parts::take(&mut rest),
         SPLIT => {
-            let proof = parts::take(&mut rest, PART_BYTES_MAX)?;
-            let bodies = parts::take(&mut rest, PART_BYTES_MAX)?;
+            let proof = parts::take(&mut rest)?;
+            let bodies = parts::take(&mut rest)?;
             joined(&proof, &bodies).ok_or_else(|| "the block is truncated".into())
         }
         other => Err(format!("the block is packed in form {other}, which this program does not know")),
@@ -124,6 +119,13 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_block_of_any_size_is_unpacked() {
+        let mut block = block::begin(Hash::default());
+        Frame { header: b"header", body: &vec![9; 2 << 20], hash: Hash::default() }.put(&mut block);
+        assert_eq!(unpack(&pack(&block)).map(|it| it.len()), Ok(block.len()));
+    }
 
     #[test]
     fn a_malformed_block_round_trips_unchanged() {

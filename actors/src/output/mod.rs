@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use crate::persistence::damage::DamageList;
-use crate::persistence::keys;
+use crate::persistence::{ANY_SIZE, keys};
 use crate::ports::{Files, OutputChunk, OutputSink, OutputStore, OutputStream, Storage, Write};
 use packs::{LOST, Packs};
 pub use transfer::{OutputBatch, OutputPosition};
@@ -40,9 +40,8 @@ const LINE_OVERHEAD_BYTES: usize = 16;
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Unflushed bytes that trigger an early flush.
 const FLUSH_BYTES: usize = 1024 * 1024;
-/// Maximum size of a group of packs: one attempt's output plus framing.
-const PACK_BYTES_MAX: usize = 64 * 1024 * 1024;
-const _: () = assert!(OUTPUT_BYTES_MAX * 2 < PACK_BYTES_MAX, "the largest pack of an attempt can be read");
+/// More than the encoded size of a line and its cursor, without the text.
+const ENCODED_LINE_BYTES: usize = 40;
 /// The last line of truncated output.
 const TRUNCATED_NOTICE: &str = "output beyond 16 MiB was cut off";
 /// The last line of output truncated because the flush backlog was full.
@@ -117,6 +116,24 @@ pub struct OutputPage {
 }
 
 impl OutputPage {
+    /// Leaves the lines beyond an encoded size to the next page. The first line always stays.
+    #[must_use]
+    pub fn limited_to(mut self, bytes_max: usize) -> Self {
+        let mut bytes = 0;
+        let fitting = self.lines.iter().take_while(|line| {
+            bytes += line.text.len() + ENCODED_LINE_BYTES;
+            bytes <= bytes_max
+        });
+        let kept = fitting.count().max(1);
+
+        if kept < self.lines.len() {
+            self.lines.truncate(kept);
+            self.places.truncate(kept);
+            self.next = self.places.last().copied();
+        }
+        self
+    }
+
     /// Encodes the page for another node.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -128,7 +145,7 @@ impl OutputPage {
     /// # Errors
     /// [`codec::CodecError`] if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, codec::CodecError> {
-        codec::decode::<_, PACK_BYTES_MAX>("page of output", bytes)
+        codec::decode::<_, ANY_SIZE>("page of output", bytes)
     }
 }
 

@@ -17,10 +17,10 @@ use escapement_domain::timestamp::Timestamp;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
-use super::{Owners, PACK_BYTES_MAX, Pack, PackKey, key_of, pack_key};
+use super::{LINE_OVERHEAD_BYTES, Owners, Pack, PackKey, key_of, pack_key};
 use crate::persistence::damage::{DamageList, DamagedFile, DamagedPart, is_damage};
 use crate::persistence::frames::{self, FrameHeader};
-use crate::persistence::{keys, parts};
+use crate::persistence::{ANY_SIZE, keys, parts};
 use crate::ports::{Files, Storage, Tree, Write};
 
 pub(super) use salvage::LOST;
@@ -213,7 +213,7 @@ impl Packs {
             from.push(0);
             let mut packs = BTreeMap::new();
             for (key, value) in rows.iter().filter(|(_, value)| Location::read(value).is_none()) {
-                let pack = codec::decode::<Pack, PACK_BYTES_MAX>("captured output", value);
+                let pack = codec::decode::<Pack, ANY_SIZE>("captured output", value);
                 packs.insert(key_of(key)?, Arc::new(pack.map_err(|error| invalid(error.to_string()))?));
             }
             let rows = self.write(&packs, &Owners::new())?;
@@ -242,7 +242,7 @@ impl Packs {
             let mut together = Vec::new();
             let mut size = 0;
             while let Some((_, key, pack)) = rest.next_if(|(next, ..)| *next == owner && size < GROUP_BYTES) {
-                size += pack.iter().map(|line| line.text.len()).sum::<usize>();
+                size += pack.iter().map(|line| line.text.len() + LINE_OVERHEAD_BYTES).sum::<usize>();
                 together.push((*key, pack.as_slice()));
             }
             let at = kept.length + bytes.len() as u64;
@@ -301,9 +301,8 @@ impl Packs {
         frame: &FrameHeader,
         mut payload: &[u8],
     ) -> io::Result<(Option<TenantId>, PackGroup)> {
-        let read = parts::take(&mut payload, PACK_BYTES_MAX).and_then(|packs| {
-            codec::decode::<PackGroup, PACK_BYTES_MAX>("captured output", &packs)
-                .map_err(|error| error.to_string())
+        let read = parts::take(&mut payload).and_then(|packs| {
+            codec::decode::<PackGroup, ANY_SIZE>("captured output", &packs).map_err(|error| error.to_string())
         });
         let named =
             |detail| invalid(format!("{file}: output {}, at byte {}: {detail}", frame.first, frame.at));

@@ -10,12 +10,10 @@ use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{CapturedOutput, OutputCursor, OutputPage, Pack, PackKey};
+use super::{CapturedOutput, ENCODED_LINE_BYTES, OutputCursor, OutputPage, Pack, PackKey};
 
 /// The size at which a batch ends.
 const BATCH_BYTES: usize = 1024 * 1024;
-/// More than the encoded size of a line and its cursor, without the text.
-const ENCODED_LINE_BYTES: usize = 40;
 
 /// Where a read of one attempt's output starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,3 +10,7 @@ pub(crate) mod parts;
 
 pub use damage::{DamageList, DamagedFile, DamagedPart};
 pub use failure::{Failure, HashChainError, HashChainErrorKind};
+
+/// The decoding limit for a stored value whose writer has none. Its bytes are in memory and have passed their
+/// checksum, so a limit could only make intact data unreadable.
+pub(crate) const ANY_SIZE: usize = usize::MAX;

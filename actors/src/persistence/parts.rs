@@ -29,11 +29,11 @@ fn length(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }
 
-/// Reads the next part, rejecting one whose decoded size exceeds the limit.
+/// Reads the next part. Its stored bytes bound what is allocated.
 ///
 /// # Errors
 /// A description of why it cannot be read.
-pub(crate) fn take(bytes: &mut &[u8], max_bytes: usize) -> Result<Vec<u8>, String> {
+pub(crate) fn take(bytes: &mut &[u8]) -> Result<Vec<u8>, String> {
     let (scheme, rest) = bytes.split_first().ok_or("a part is missing")?;
     let mut rest = rest;
     let mut number = || -> Result<u32, String> {
@@ -46,9 +46,6 @@ pub(crate) fn take(bytes: &mut &[u8], max_bytes: usize) -> Result<Vec<u8>, Strin
     let packed = number()? as usize;
     if key != NO_KEY {
         return Err(format!("a part is encrypted with key {key}, which this program does not have"));
-    }
-    if clear > max_bytes {
-        return Err(format!("a part has {clear} bytes; at most {max_bytes} are allowed"));
     }
     let (packed, rest) = rest.split_at_checked(packed).ok_or("a part is truncated")?;
     *bytes = rest;
@@ -76,32 +73,31 @@ mod tests {
         assert!(bytes.len() < 200, "{}", bytes.len());
         let mut rest = bytes.as_slice();
         for part in [like, unlike, Vec::new()] {
-            assert_eq!(take(&mut rest, 10_000), Ok(part));
+            assert_eq!(take(&mut rest), Ok(part));
         }
-        assert_eq!(take(&mut rest, 10_000), Err("a part is missing".into()));
+        assert_eq!(take(&mut rest), Err("a part is missing".into()));
     }
 
     #[test]
     fn unreadable_parts_give_a_reason() {
-        let refused = |scheme: u8, key: u8, max_bytes: usize| {
+        let refused = |scheme: u8, key: u8| {
             let mut bytes = Vec::new();
             put(b"part", &mut bytes);
             bytes[0] = scheme;
             bytes[4] = key;
-            take(&mut bytes.as_slice(), max_bytes).expect_err("unreadable")
+            take(&mut bytes.as_slice()).expect_err("unreadable")
         };
-        assert_eq!(refused(0, 3, 9), "a part is encrypted with key 3, which this program does not have");
-        assert_eq!(refused(9, 0, 9), "a part is packed by scheme 9, which this program does not know");
-        assert_eq!(refused(0, 0, 3), "a part has 4 bytes; at most 3 are allowed");
+        assert_eq!(refused(0, 3), "a part is encrypted with key 3, which this program does not have");
+        assert_eq!(refused(9, 0), "a part is packed by scheme 9, which this program does not know");
     }
 
     #[test]
     fn a_length_that_compression_cannot_reach_is_not_allocated() {
         let mut bytes = Vec::new();
         put(&vec![0; 1 << 20], &mut bytes);
-        assert!(take(&mut bytes.as_slice(), usize::MAX).is_ok(), "the maximum compression ratio");
+        assert!(take(&mut bytes.as_slice()).is_ok(), "the maximum compression ratio");
         bytes[5..9].fill(0xff);
-        let error = take(&mut bytes.as_slice(), usize::MAX).expect_err("impossible");
+        let error = take(&mut bytes.as_slice()).expect_err("impossible");
         assert!(error.contains("claims 4294967295 bytes"), "{error}");
     }
 }

@@ -28,8 +28,6 @@ use crate::ports::{Files, Storage, Tree, Write as Row};
 
 /// Number of records folded before finished executions are dropped from memory.
 const FOLD_BATCH_RECORDS: usize = 8_192;
-/// Maximum size of one tenant's statistics or of one execution.
-const ROW_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The result of the records up to a log index.
 #[derive(Debug, Default)]
@@ -150,7 +148,7 @@ pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
 fn read_models(header: &BaseHeader, from: &mut dyn Read) -> Result<Models, Failure> {
     let mut statistics = BTreeMap::new();
     for _ in 0..header.statistics {
-        let part = read_part(from, ROW_BYTES_MAX).map_err(Failure::Files)?;
+        let part = read_part(from).map_err(Failure::Files)?;
         let (tenant, counts) =
             part.split_first_chunk::<4>().ok_or_else(|| corrupt(&"a tenant is missing"))?;
         let counts = Statistics::decode(counts).map_err(|error| corrupt(&error))?;
@@ -158,7 +156,7 @@ fn read_models(header: &BaseHeader, from: &mut dyn Read) -> Result<Models, Failu
     }
     let mut open = Vec::new();
     for _ in 0..header.open {
-        let part = read_part(from, ROW_BYTES_MAX).map_err(Failure::Files)?;
+        let part = read_part(from).map_err(Failure::Files)?;
         open.push(ExecutionRow::decode(&part).map_err(|error| corrupt(&error))?);
     }
     let chains = (0..).map(TenantId).zip(&header.chains).filter(|(_, chain)| chain.head.sequence > 0);

@@ -25,13 +25,12 @@ use super::attempt_worker::AttemptWorker;
 use super::lent;
 pub use super::reason::Reason;
 use super::workflow::WorkflowRow;
+use crate::persistence::ANY_SIZE;
 
 /// Number of most recent attempts that a row keeps.
 pub const ATTEMPTS_KEPT: usize = 100;
 /// Maximum size of the artifact lists of a row. The event log still has the lists of older attempts.
 const ARTIFACT_LISTS_BYTES_MAX: usize = 256 * 1024;
-/// Maximum size of a row: the retained attempts with the longest errors, plus the longest result.
-const ROW_BYTES_MAX: usize = 1024 * 1024;
 
 /// One execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -289,7 +288,7 @@ impl ExecutionRow {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode::<_, ROW_BYTES_MAX>("execution row", bytes)
+        codec::decode::<_, ANY_SIZE>("execution row", bytes)
     }
 
     /// Returns the row that a record creates, if any. For `TaskReopened` it is used only if the old row was

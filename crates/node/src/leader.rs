@@ -13,10 +13,12 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Report;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::response::CommandResponse;
+use escapement_raft::limits::APPLICATION_BYTES_MAX;
 use escapement_raft::{Transport, TransportError};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
+use super::log::check_size;
 use super::peer::{PeerRequest, Reply};
 use super::removal::Removal;
 use crate::divergence::DivergenceDetector;
@@ -111,6 +113,8 @@ impl LeaderFinder {
         left: Duration,
         read: &impl Fn(Reply) -> Option<Result<T, SubmitError>>,
     ) -> Result<T, SubmitError> {
+        // The leader's refusal would look like a lost response, and be retried.
+        check_size(&bytes, APPLICATION_BYTES_MAX)?;
         match self.transport.request(leader.0, bytes, left).await {
             Ok(reply) => Reply::decode(&reply).ok().and_then(read).unwrap_or(Err(SubmitError::Unknown)),
             Err(TransportError::Busy { .. }) => Err(SubmitError::Busy),

@@ -45,6 +45,15 @@ impl GroupLog {
     }
 }
 
+/// Rejects an encoded request that its reader would not accept.
+pub(crate) fn check_size(request: &[u8], bytes_max: usize) -> Result<(), SubmitError> {
+    if request.len() <= bytes_max {
+        return Ok(());
+    }
+    let detail = format!("the request takes {} bytes; at most {bytes_max} are allowed", request.len());
+    Err(SubmitError::Unschedulable { pointer: "".into(), detail: detail.into() })
+}
+
 /// Converts the group's leadership updates to the actors' type until the group stops.
 pub(crate) async fn follow_leadership(
     mut raft_leadership: watch::Receiver<escapement_raft::Leadership>,
@@ -71,6 +80,8 @@ impl Log for GroupLog {
         let observer = self.observer.clone();
         let machine = self.machine.clone();
         Box::pin(async move {
+            // Raft would commit a larger command, which no replica decodes.
+            check_size(&command, escapement_domain::shard::COMMAND_BYTES_MAX)?;
             await_format(&machine, version_of(&command)).await?;
             let since = clock.monotonic();
             let committed = match version_of(&command) {

@@ -19,15 +19,13 @@ use escapement_domain::response::CommandResponse;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_raft::Transport;
+use escapement_raft::limits::FRAME_BYTES_MAX;
 use escapement_service::cluster::service::DiskStatus;
 use serde::{Deserialize, Serialize};
 
 use super::membership::WireClusterStatus;
 use crate::divergence::ReportedHead;
 use crate::history_guard::HistoryStatus;
-
-/// Maximum size of a request or reply.
-const BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -90,7 +88,7 @@ pub(crate) enum Reply {
     /// here.
     Blocks(Result<Vec<Vec<u8>>, String>),
     /// An encoded page of output.
-    Output(Result<Vec<u8>, String>),
+    Output(Result<Bytes, String>),
     /// The cluster status.
     Status(WireClusterStatus),
     /// The wall clock time.
@@ -131,7 +129,7 @@ impl PeerRequest {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode::<_, BYTES_MAX>("peer request", bytes)
+        codec::decode::<_, FRAME_BYTES_MAX>("peer request", bytes)
     }
 
     /// Sends the request to a node. Returns `None` on a timeout or an undecodable reply.
@@ -152,6 +150,6 @@ impl Reply {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode::<_, BYTES_MAX>("peer reply", bytes)
+        codec::decode::<_, FRAME_BYTES_MAX>("peer reply", bytes)
     }
 }

@@ -31,6 +31,8 @@ use crate::history_guard::HistoryStatus;
 
 /// Maximum bytes of event blocks in one response.
 const BLOCK_BYTES_PER_RESPONSE: usize = 1024 * 1024;
+/// Maximum bytes of output in one response. Earlier releases read replies of up to 4 MiB.
+const OUTPUT_BYTES_PER_RESPONSE: usize = 3 * 1024 * 1024;
 
 /// The local leader: serves requests while this node leads, and rejects them otherwise.
 pub(crate) struct LocalLeader {
@@ -150,7 +152,7 @@ impl PeerService for PeerRpcHandler {
                     projections
                         .output()
                         .read(execution, Some(attempt), after, limit as usize)
-                        .map(|page| page.encode())
+                        .map(|page| page.limited_to(OUTPUT_BYTES_PER_RESPONSE).encode().into())
                         .map_err(|error| error.to_string()),
                 ),
             };

@@ -114,6 +114,11 @@ impl<'a> ExportWriter<'a> {
 
     pub(super) fn step(&mut self, step: &ShardStep) -> io::Result<()> {
         let mut content = codec::encode_since(FORMAT, step);
+        if content.len() > COMMAND_BYTES_MAX {
+            let bytes = content.len();
+            let detail = format!("a step takes {bytes} bytes; an import accepts at most {COMMAND_BYTES_MAX}");
+            return Err(io::Error::other(detail));
+        }
         if let Some(keys) = &self.keys {
             keys.encrypt(None, &self.checksum.0, &mut content, 0)?;
         }
@@ -338,6 +343,12 @@ mod tests {
             let error = verify(&written(FORMAT, &steps)).expect_err(reason).to_string();
             assert!(error.contains(reason), "{error}");
         }
+    }
+
+    #[test]
+    fn a_step_that_no_import_accepts_is_not_written() {
+        let mut writer = ExportWriter { to: &mut io::sink(), checksum: Hash::default(), keys: None };
+        assert!(writer.step(&ShardStep::Stage(0, Sealed::in_clear(vec![0; COMMAND_BYTES_MAX]))).is_err());
     }
 
     #[test]
