@@ -1,7 +1,7 @@
 //! `backup`: saves the whole cluster to one file.
 //!
-//! Invariant: a file under the requested name is always complete. Does not contain: the file format, which is
-//! in the `backup` module.
+//! Invariant: a file under the requested name is complete and verified. Does not contain: the file format,
+//! which is in the `backup` module.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,7 @@ use escapement_client::with_client;
 use escapement_raft::{DataDirectory, RescuedLog};
 use escapement_security::{DataKeys, Vault};
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
 use super::restore::{self, RestoreCommand};
 
@@ -89,13 +90,17 @@ async fn create(client: &Client, path: &Path, with_files: bool) -> Result<(Manif
     let bytes = download(client, request, "backup", &mut file, path).await?;
     let written = file.sync().map_err(unwritable)?;
     let backup = Backup::open(written).map_err(|error| interruption("backup", &error.to_string()))?;
+    // The node has checked an encrypted backup while it wrote it.
+    if !backup.is_locked() {
+        verify_contents(&backup, path)?;
+    }
     file.publish().map_err(unwritable)?;
     Ok((backup.manifest().clone(), bytes))
 }
 
 fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Result<(Manifest, u64), Failure> {
     let unwritable = |error: std::io::Error| Failure::file("write", path, &error);
-    let mut file = NewFile::begin(path).map_err(unwritable)?;
+    let file = NewFile::begin(path).map_err(unwritable)?;
     // The name only labels the backup, so a damaged identity is no obstacle.
     let cluster = DataDirectory::reopen(data).map(|directory| directory.local().cluster).unwrap_or_default();
     let keys = source.master_key.data_keys(data)?;
@@ -115,9 +120,7 @@ fn create_from_directory(data: &Path, source: &DataSource, path: &Path) -> Resul
     }
     let contents = contents.encrypted(&source.master_key.of(data)?, &RandomBits);
     let manifest = contents.manifest().clone();
-    contents.write_to(&mut file).map_err(unwritable)?;
-    let bytes = file.sync().and_then(std::fs::metadata).map_err(unwritable)?.len();
-    file.publish().map_err(unwritable)?;
+    let bytes = contents.save(file, &CancellationToken::new()).map_err(unwritable)?;
     Ok((manifest, bytes))
 }
 
@@ -131,14 +134,19 @@ fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Re
         }
         None => backup,
     };
-    let mut progress = Progress::new("events verified");
-    let verified = backup.verify(&mut |done, all| progress.show(done, all)).map_err(unusable(path))?;
-    progress.finish();
+    let verified = verify_contents(&backup, path)?;
     let chains = verified.chains.iter().map(|chain| {
         json!({ "tenant": chain.tenant, "events": chain.head.sequence, "hash": chain.head.hash.to_string() })
     });
     let found = json!({ "has_files": backup.has_files(), "tasks": verified.tasks, "tenants": chains.collect::<Vec<Value>>() });
     show(backup.manifest(), found, &chains_table(&verified), screen)
+}
+
+fn verify_contents(backup: &Backup, path: &Path) -> Result<Verified, Failure> {
+    let mut progress = Progress::new("events verified");
+    let verified = backup.verify(&mut |done, all| progress.show(done, all)).map_err(unusable(path))?;
+    progress.finish();
+    Ok(verified)
 }
 
 fn chains_table(verified: &Verified) -> String {

@@ -6,23 +6,28 @@
 //!
 //! Does not contain: the destination, or access control.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
+use std::sync::mpsc;
 
 use escapement_actors::machine::Machine;
-use escapement_actors::pieces::PieceWriter;
+use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
-use escapement_actors::projection::{PruneGuard, pack};
+use escapement_actors::projection::{PruneGuard, pack, read_base};
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::replica::Replica;
 use escapement_domain::replica::snapshot::Snapshot;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
 use escapement_store::ENCRYPTED_SINCE;
+use tokio_util::sync::CancellationToken;
 
 use super::attempt_files::FileSource;
+use super::file::NewFile;
 use super::format::{Kind, Writer};
 use super::manifest::Manifest;
+use super::reading::Backup;
 
 /// Bytes of the state in one section.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -101,9 +106,36 @@ impl Contents {
 
     /// Writes the backup. Blocks on the disk and the receiver, so do not call it on a shared thread.
     ///
+    /// A receiver without the key cannot verify an encrypted backup, so its state is decoded here while it is
+    /// written, which takes memory for a second copy.
+    ///
     /// # Errors
-    /// Those of the writer, or when the events cannot be read.
+    /// Those of the writer, or when the events or the state cannot be read.
     pub fn write_to(self, to: &mut dyn Write) -> io::Result<()> {
+        let must_decode = self.key.is_some();
+        self.write(to, must_decode)
+    }
+
+    /// Writes the backup to a file, [verifies](Backup::verify) it, and only then publishes it. Returns its size.
+    /// Blocks, as [`Self::write_to`] does.
+    ///
+    /// # Errors
+    /// As [`Self::write_to`], or when it is cancelled or fails the verification. No file is left.
+    pub fn save(self, mut file: NewFile, cancelled: &CancellationToken) -> io::Result<u64> {
+        let keys = self.key.as_ref().map(|(keys, _)| keys.clone());
+        self.write(&mut Cancellable { to: &mut file, cancelled }, false)?;
+
+        let written = file.sync()?;
+        let bytes = written.metadata()?.len();
+        let verified = Backup::open(written).and_then(|it| it.with_keys(keys)?.verify(&mut |_, _| {}));
+        verified.map_err(|error| unreadable(&error))?;
+
+        check_cancellation(cancelled)?;
+        file.publish()?;
+        Ok(bytes)
+    }
+
+    fn write(self, to: &mut dyn Write, must_decode: bool) -> io::Result<()> {
         let Self { manifest, state, arrived_after, events, hold, key, files } = self;
         let mut writer = Writer::begin(to)?;
         writer.section(Kind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
@@ -112,15 +144,12 @@ impl Contents {
         }
         let chains: Vec<ChainHead> = state.tenants().iter().map(|tenant| tenant.head).collect();
         let tenants = (0..).map(TenantId).take(chains.len());
-        let mut pieces = PieceWriter::new(PIECE_BYTES, |piece: &[u8]| writer.section(Kind::State, &[piece]));
-        state.write_to(&mut pieces)?;
-        pieces.finish()?;
-        // A frozen state forces copy-on-write, so release it as soon as it is written.
-        drop(state);
-        let mut base_pieces = 0..;
-        while let (Some(base), Some(number)) = (hold.base(), base_pieces.next()) {
-            let Some(piece) = base.piece(number)? else { break };
-            writer.section(Kind::Base, &[&piece])?;
+        write_state(&mut writer, state, must_decode)?;
+        if let Some(base) = hold.base() {
+            let mut numbers = 0..;
+            let mut next = || base.piece(numbers.next().unwrap_or(u64::MAX));
+            let decode: Decode = |from| read_base(from).map(drop).map_err(|error| unreadable(&error));
+            write_pieces(&mut writer, Kind::Base, &mut next, must_decode.then_some(decode))?;
         }
         for ((tenant, head), arrived_after) in (0..).map(TenantId).zip(chains).zip(arrived_after) {
             let pruned = hold.base().map(|base| base.header().chain(tenant).0);
@@ -136,6 +165,49 @@ impl Contents {
         }
         writer.section(Kind::End, &[])
     }
+}
+
+fn unreadable(error: &dyn std::error::Error) -> io::Error {
+    let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+    io::Error::other(format!("the backup failed its verification: {error}{cause}"))
+}
+
+/// Takes the state, because it forces copy-on-write until it is dropped.
+fn write_state(writer: &mut Writer<'_>, state: Snapshot, must_decode: bool) -> io::Result<()> {
+    // The encoder pushes and the decoder pulls, so one of them needs a thread.
+    let (sender, receiver) = mpsc::sync_channel(1);
+    let encoder = std::thread::Builder::new().name("backup".into()).spawn(move || {
+        let send = |piece: &[u8]| sender.send(piece.to_vec()).map_err(io::Error::other);
+        let mut pieces = PieceWriter::new(PIECE_BYTES, send);
+        state.write_to(&mut pieces)?;
+        pieces.finish()
+    })?;
+
+    let decode: Decode = |from| Replica::restore(from).map(drop).map_err(|error| unreadable(&error));
+    write_pieces(writer, Kind::State, &mut || Ok(receiver.recv().ok()), must_decode.then_some(decode))?;
+    encoder.join().map_err(|_| io::Error::other("internal error while encoding the state"))?
+}
+
+/// Checks that a stream can be read.
+type Decode = fn(&mut dyn Read) -> io::Result<()>;
+
+/// Writes each piece as a section when `decode` reads it, so that the receiver sees no pause.
+fn write_pieces(
+    writer: &mut Writer<'_>,
+    kind: Kind,
+    next: &mut dyn FnMut() -> io::Result<Option<Vec<u8>>>,
+    decode: Option<Decode>,
+) -> io::Result<()> {
+    let mut copy = || next()?.map(|piece| writer.section(kind, &[&piece]).map(|()| piece)).transpose();
+    if let Some(decode) = decode {
+        // A receiver that disconnects must not be reported as an unreadable state.
+        let mut failure = None;
+        let read = || copy().map_err(|error| failure.insert(error).kind().into());
+        let decoded = decode(&mut PieceReader::new(read));
+        failure.map_or(decoded, Err)?;
+    }
+    while copy()?.is_some() {}
+    Ok(())
 }
 
 fn write_chain(
@@ -157,11 +229,33 @@ fn write_chain(
         let mut records = events(tenant, written.sequence).map_err(|detail| broken(&detail))?;
         // Later events are not part of this state.
         records.retain(|record| record.header.sequence <= head.sequence);
-        let Some(last) = records.last() else { return Err(broken("some are missing")) };
+        let last = records.last().filter(|_| records[0].previous_hash == written.hash);
+        let Some(last) = last else { return Err(broken("some are missing")) };
         written = ChainHead { sequence: last.header.sequence, hash: last.hash };
         for (first, block) in pack(&records) {
             writer.section(Kind::Events, &[&tenant.0.to_be_bytes(), &first.to_be_bytes(), &block])?;
         }
     }
     if written == head { Ok(()) } else { Err(broken("they do not lead to this state")) }
+}
+
+/// A writer that fails once it is cancelled.
+struct Cancellable<'a> {
+    to: &'a mut NewFile,
+    cancelled: &'a CancellationToken,
+}
+
+impl Write for Cancellable<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        check_cancellation(self.cancelled)?;
+        self.to.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
+fn check_cancellation(cancelled: &CancellationToken) -> io::Result<()> {
+    if cancelled.is_cancelled() { Err(io::Error::other("it was cancelled")) } else { Ok(()) }
 }

@@ -189,10 +189,14 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError::Locked`], which says what is missing.
-    pub fn unlocked(mut self, vault: &Vault) -> Result<Self, BackupError> {
+    pub fn unlocked(self, vault: &Vault) -> Result<Self, BackupError> {
         let Some(wrapped) = &self.wrapped else { return Ok(self) };
-        self.keys = Some(DataKeys::unwrapped(wrapped, vault)?);
-        self.with_heading()
+        let keys = DataKeys::unwrapped(wrapped, vault)?;
+        self.with_keys(Some(keys))
+    }
+
+    pub(super) fn with_keys(self, keys: Option<DataKeys>) -> Result<Self, BackupError> {
+        Self { keys, ..self }.with_heading()
     }
 
     /// Whether it has to be unlocked first.
@@ -288,13 +292,17 @@ impl Backup {
         }
     }
 
-    /// Verifies every record's hash, and each hash chain's head against the state. `progress` is called
-    /// periodically with the records done and the total.
+    /// Decodes everything that a restore reads, and verifies every record's hash, and each hash chain's head
+    /// against the state. `progress` is called periodically with the records done and the total.
     ///
     /// # Errors
     /// [`BackupError`], with the first invalid record.
     pub fn verify(&self, progress: &mut dyn FnMut(u64, u64)) -> Result<Verified, BackupError> {
         const PROGRESS_EVERY: u64 = 1_000;
+        // Before the state, so that only one of the two is in memory.
+        self.begin()?;
+        self.attempt_files().try_for_each(|file| file.map(drop))?;
+
         let state = self.state()?;
         let total = state.tenants().iter().map(|tenant| tenant.head.sequence).sum();
         let mut done = 0;

@@ -1,7 +1,7 @@
 //! Scheduled backups: their directory and retention.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -31,7 +31,7 @@ fn default_keep() -> usize {
 }
 
 impl Rotation {
-    /// Writes a backup under a name that sorts after earlier ones, removes the oldest backups of the same
+    /// Writes and verifies a backup under a name that sorts after earlier ones, removes the oldest backups of the same
     /// cluster, and returns a summary. If `cancelled`, it stops and leaves no file. Blocks, so do not call it
     /// on a shared thread.
     ///
@@ -44,9 +44,7 @@ impl Rotation {
         let taken_at = manifest.taken_at.to_string().replace(':', "-");
         let path = self.directory.join(format!("{prefix}{taken_at}{SUFFIX}"));
         fs::create_dir_all(&self.directory)?;
-        let mut file = NewFile::begin(&path)?;
-        contents.write_to(&mut Cancellable { to: &mut file, cancelled })?;
-        file.publish()?;
+        contents.save(NewFile::begin(&path)?, cancelled)?;
         let removed = self.remove_oldest(&prefix)?;
         Ok(json!({ "file": path, "log_index": manifest.log_index, "removed": removed }))
     }
@@ -64,24 +62,5 @@ impl Rotation {
         names.truncate(names.len().saturating_sub(self.keep.max(1)));
         names.iter().try_for_each(|name| fs::remove_file(self.directory.join(name)))?;
         Ok(names.len())
-    }
-}
-
-/// A writer that fails once it is cancelled.
-struct Cancellable<'a> {
-    to: &'a mut NewFile,
-    cancelled: &'a CancellationToken,
-}
-
-impl Write for Cancellable<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.cancelled.is_cancelled() {
-            return Err(io::Error::other("it was cancelled"));
-        }
-        self.to.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
     }
 }

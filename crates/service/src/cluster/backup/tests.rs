@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
+use escapement_actors::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
 use escapement_audit::backup::format::{Kind, Writer};
 use escapement_audit::backup::*;
 use escapement_domain::command::Programs;
@@ -156,4 +157,55 @@ fn a_file_appears_only_when_complete_and_replaces_no_other() {
     assert_eq!((fs::metadata(&path).expect("it exists").permissions().mode() & 0o777, names()), (0o600, 1));
     let refused = NewFile::begin(&path).expect_err("there is one");
     assert_eq!(refused.kind(), std::io::ErrorKind::AlreadyExists);
+}
+
+#[actix_web::test]
+async fn a_scheduled_backup_that_fails_its_verification_replaces_no_other() {
+    let node = node(1).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let parameters = serde_json::json!({ "directory": directory.path(), "keep": 1 });
+    let rotation: Rotation = serde_json::from_value(parameters).expect("valid");
+    let key = || DataKeys::fresh(&vault("a"), &Counting::default());
+    let intact = rotation.take(contents(&node).await.under(key()), &Default::default()).expect("verified");
+
+    node.advance(1_000);
+    let read = super::events_of(std::sync::Arc::new(node.projections.clone()));
+    let modified: Events = Box::new(move |tenant, after| {
+        let mut records = read(tenant, after)?;
+        records[0].header.actor = "mallory".into();
+        Ok(records)
+    });
+    let hold = node.projections.log().hold();
+    let broken = Contents::freeze("test", node.service.now(), &node.machine, modified, hold).under(key());
+    rotation.take(broken, &Default::default()).expect_err("a hash does not match");
+
+    let left: Vec<_> =
+        fs::read_dir(directory.path()).expect("it exists").flatten().map(|it| it.path()).collect();
+    assert_eq!(left, [std::path::Path::new(intact["file"].as_str().expect("a path"))]);
+}
+
+#[actix_web::test]
+async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypted_backup() {
+    let node = node(0).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = std::sync::Arc::new(escapement_store::DiskFiles::below(directory.path()));
+    let head = node.machine.read(|state| state.tenants()[0].head);
+    let mut header = BaseHeader::default();
+    header.chains.push(BaseChain { tenant: CLUSTER_TENANT.into(), begin: head, head });
+    let header = escapement_domain::codec::encode(&header);
+    let mut base = NewBase::begin(files.clone());
+    base.put(&[&(header.len() as u64).to_be_bytes()[..], &header, b"no state"].concat()).expect("written");
+    base.publish().expect("its header is valid");
+    let log = EventLog::open(files).expect("opens");
+    node.projections.wait_folded(node.machine.applied()).await.expect("folded");
+    let contents = || {
+        let events = super::events_of(std::sync::Arc::new(node.projections.clone()));
+        Contents::freeze("test", node.service.now(), &node.machine, events, log.hold())
+    };
+
+    let mut bytes = Vec::new();
+    contents().write_to(&mut bytes).expect("its receiver verifies it");
+    assert!(open(&bytes).expect("every checksum fits").verify(&mut |_, _| {}).is_err());
+    let encrypted = contents().under(DataKeys::fresh(&vault("a"), &Counting::default()));
+    assert!(encrypted.write_to(&mut Vec::new()).is_err());
 }
