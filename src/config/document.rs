@@ -85,6 +85,7 @@ const KEYS: [(&str, &[&str]); 13] = [
             "keep_output",
             "keep_artifacts",
             "keep_executions",
+            "keep_history_bytes",
             "lease",
             "stop_timeout",
         ],

@@ -44,6 +44,7 @@ const EXAMPLES: &[&str] = &[
     "execution.process_users",
     "execution.proxy",
     "execution.ca_file",
+    "execution.keep_history_bytes",
     "storage.keep_events",
     "storage.keep_events_of",
     "storage.master_key_file",
@@ -102,11 +103,12 @@ fn effective(text: &str, uncommented: &[usize]) -> Result<String, String> {
     let text = lines.collect::<Vec<_>>().join("\n");
     let mut config =
         Config::parse(Path::new("cluster.toml"), &text, Vec::new()).map_err(|error| error.to_string())?;
+    let history_bytes = config.keep_history_bytes();
     // It lists which keys are written, not what they mean.
     config.settings = Settings::default();
     // The node resolves this default later, when it knows the size of the disk.
     config.storage.reserve_bytes.get_or_insert(RESERVE_BYTES);
-    Ok(format!("{config:?}"))
+    Ok(format!("{config:?} {history_bytes:?}"))
 }
 
 /// Describes each commented-out key that is neither a default nor a listed example.

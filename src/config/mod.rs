@@ -250,6 +250,14 @@ impl Config {
         Self::parse(path, &text, Self::variables())
     }
 
+    /// The size beyond which a node prunes its oldest history early, if there is one.
+    #[must_use]
+    pub fn keep_history_bytes(&self) -> Option<u64> {
+        // Not a field, because users of the library may construct these structs.
+        let key = "execution.keep_history_bytes";
+        value::Entry::in_variable(key, self.settings.get(key)?).number()
+    }
+
     /// Parses the text of the file at `path` and applies `variables`.
     ///
     /// # Errors

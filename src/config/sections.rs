@@ -271,6 +271,8 @@ fn execution(
     let within = Duration::from_secs(1)..=SPAN_MAX.into();
     let keep_output = reader.duration("keep_output", DAY * 7, keep, &within);
     let keep_executions = reader.duration("keep_executions", DAY * 30, keep, &within);
+    // Only validated here: `Config::keep_history_bytes` returns it.
+    reader.number("keep_history_bytes", 0, 16 << 20..=1 << 50);
     ExecutionConfig {
         slots: u32::try_from(slots).unwrap_or(SLOTS_MAX),
         http,

@@ -480,3 +480,13 @@ fn the_lease_follows_the_election_timeouts_and_must_outlast_them() {
         errors(&with(&format!("{slow}[execution]\nlease = \"4s\"\nstop_timeout = \"25h\"")), &[]).concat();
     assert!(found.contains("from 4s 400ms to 10m") && found.contains("from 0s to 24h"), "{found}");
 }
+
+#[test]
+fn history_is_limited_only_by_a_valid_size() {
+    let text = |value: &str| with(&format!("[execution]\nkeep_history_bytes = {value} # bytes"));
+    assert_eq!(parse(&with(""), &[]).expect("valid").keep_history_bytes(), None);
+    assert_eq!(parse(&text("50_000_000"), &[]).expect("valid").keep_history_bytes(), Some(50_000_000));
+    for invalid in ["0", "50", "-1", "\"50GB\""] {
+        assert!(errors(&text(invalid), &[])[0].contains("execution.keep_history_bytes"));
+    }
+}

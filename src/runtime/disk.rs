@@ -10,6 +10,8 @@ use escapement_actors::ports::{DiskMonitor, DiskUse, Space};
 use escapement_telemetry::Metrics;
 use parking_lot::Mutex;
 
+use super::history_limit::HistorySize;
+
 /// Subdirectory names. Damaged read models that were moved aside count as read models.
 const RAFT_LOG: &str = "raft-log";
 const SNAPSHOTS: &str = "snapshots";
@@ -84,6 +86,13 @@ impl DiskMonitor for DataDisk {
     fn used(&self) -> DiskUse {
         *self.used.lock()
     }
+}
+
+/// Measures the history in a data directory. The compaction snapshot holds state, so its bytes do not count.
+pub(super) fn history_size(data: &Path, base_bytes: u64) -> HistorySize {
+    let [events, output, store] =
+        [EVENT_LOG, OUTPUT[0], READ_MODELS[0]].map(|name| disk_usage(&data.join(name)));
+    HistorySize { files: events.saturating_sub(base_bytes) + output, store }
 }
 
 /// Disk usage of a file or directory tree in bytes, or 0 if it has disappeared.

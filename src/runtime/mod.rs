@@ -13,6 +13,7 @@ mod disk;
 mod environment;
 mod erasing;
 mod failure_log;
+mod history_limit;
 mod host;
 mod key_server;
 mod keys;

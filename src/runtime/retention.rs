@@ -1,21 +1,27 @@
-//! Retention of finished executions, captured output and, if configured, old events.
+//! Retention of finished executions, captured output and, if configured, old events, by age and by size.
 //!
 //! Each node prunes its own data in small batches, so that nothing is blocked for long.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix_web::web;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
-use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
+use escapement_actors::projection::{Failure, Projections, Pruned, PrunedEvents};
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::{Replica, Tenant};
+use escapement_domain::replica::Replica;
 use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
+use escapement_service::Service;
 
-use crate::config::{ExecutionConfig, KeepEvents};
+use super::disk::history_size;
+use super::history_limit::HistoryLimit;
+use crate::config::{Config, ExecutionConfig, KeepEvents};
 
 /// Rows removed per batch.
 const PRUNE_BATCH_SIZE: usize = 1_000;
@@ -31,6 +37,12 @@ const ROLL_UP_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const TASKS_INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// The interval between those searches as a multiple of their duration, which grows with the number of tasks.
 const TASKS_INTERVAL_FACTOR: u32 = 200;
+/// The interval between checks of the history's size as a multiple of their duration.
+const SIZE_INTERVAL_FACTOR: u32 = 50;
+/// Maximum interval between those checks.
+const SIZE_INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Minimum interval between warnings that the history stays too large.
+const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Pruning runs per retention period.
 const RUNS_PER_PERIOD: u32 = 10;
 
@@ -79,17 +91,29 @@ impl Retention {
         clock: &dyn Clock,
     ) -> Result<Pruned, String> {
         let now = clock.now();
-        let mut all = Pruned::default();
-        let (holds, moving) = machine.read(|state| (state.legal_holds().clone(), moving_chains(state)));
         let own = own_retentions(machine).await;
-        all.executions += prune_tasks(&own, machine, projections, now).await?;
-        // Many attempts share one output file, so any legal hold or move keeps all output.
-        let output = if holds.is_empty() && moving.is_empty() {
-            span(self.output)
-        } else {
-            Span(i64::MAX.unsigned_abs())
-        };
+        let of_tasks = prune_tasks(&own, machine, projections, now).await?;
+        let pruned = self.prune(machine, projections, now, &own).await?;
+        Ok(Pruned { executions: pruned.executions + of_tasks, ..pruned })
+    }
+
+    /// Prunes what has expired at `now`, except the executions of the tasks in `own`.
+    async fn prune(
+        self,
+        machine: &Machine,
+        projections: &Projections,
+        now: Timestamp,
+        own: &BTreeMap<(TenantId, TaskId), Span>,
+    ) -> Result<Pruned, String> {
+        let mut all = Pruned::default();
         loop {
+            // Read for each batch, so that a hold also stops a run that has begun.
+            let (holds, moving) = machine.read(|state| (state.legal_holds().clone(), moving_chains(state)));
+            let output = if machine.read(may_prune_output) {
+                span(self.output)
+            } else {
+                Span(i64::MAX.unsigned_abs())
+            };
             let pruned = projections
                 .prune(now, (span(self.executions), output), PRUNE_BATCH_SIZE, |tenant, task| {
                     holds.covers_task(tenant, task)
@@ -105,6 +129,17 @@ impl Retention {
             tokio::task::yield_now().await;
         }
     }
+}
+
+/// Many attempts share one output file, so any legal hold or move keeps all output.
+fn may_prune_output(state: &Replica) -> bool {
+    state.legal_holds().is_empty() && moving_chains(state).is_empty()
+}
+
+/// The tenants whose events may be pruned. A task's events are stored among its tenant's, so a hold on it keeps them all.
+fn prunable_chains(state: &Replica) -> Vec<TenantId> {
+    let tenants = (0..).map(TenantId).take(state.tenants().len());
+    tenants.filter(|tenant| !state.legal_holds().has_any(*tenant) && !state.is_moving(*tenant)).collect()
 }
 
 /// The hash chains that are being moved. Their tenants' legal holds and retention periods may be on the other shard.
@@ -170,40 +205,105 @@ async fn roll_up_periodically(projections: &Projections) {
     }
 }
 
-/// How long a node keeps events.
-#[derive(Clone, Debug)]
-pub(super) struct EventRetention(pub(super) KeepEvents);
+/// Prunes events by their age, and all history by its size.
+pub(super) struct EventRetention {
+    keep: KeepEvents,
+    history_bytes: Option<u64>,
+    data: PathBuf,
+    machine: Arc<Machine>,
+    projections: Projections,
+    service: Service,
+    /// Held while events are pruned, because compaction snapshots are staged under one name.
+    pruning: tokio::sync::Mutex<()>,
+}
 
 impl EventRetention {
-    /// Periodically archives or removes expired events, for the lifetime of the node.
-    pub(super) async fn run(self, machine: Arc<Machine>, projections: Projections) {
-        let retention = self.0.by_tenant.values().copied().chain(self.0.all);
+    pub(super) fn new(config: &Config, data: &Path, node: &Node) -> Self {
+        Self {
+            keep: config.storage.keep_events.clone(),
+            history_bytes: config.keep_history_bytes(),
+            data: data.to_owned(),
+            machine: node.machine.clone(),
+            projections: node.projections.clone(),
+            service: node.service.clone(),
+            pruning: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Runs for the lifetime of the node.
+    pub(super) async fn run(self) {
+        tokio::join!(self.limit_age(), self.limit_size());
+    }
+
+    async fn limit_age(&self) {
+        let retention = self.keep.by_tenant.values().copied().chain(self.keep.all);
         let Some(shortest) = retention.min() else { return };
         let pause = (shortest / RUNS_PER_PERIOD).clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
             tokio::time::sleep(pause).await;
             let now = SystemClock.now();
-            let before = machine.read(|state| {
-                let tenants = (0..).map(TenantId).zip(state.tenants());
-                let cutoff = |(number, tenant): (TenantId, &Tenant)| {
-                    let name = original_of(&tenant.name).unwrap_or(&tenant.name);
-                    Some((number, now.minus(span(self.0.of(name)?))))
-                };
-                // A task's events are stored among its tenant's, so a hold on it keeps them all.
-                let is_free = |(number, _): &(TenantId, &Tenant)| {
-                    !state.legal_holds().has_any(*number) && !state.is_moving(*number)
-                };
-                tenants.filter(is_free).filter_map(cutoff).collect()
-            });
-            match projections.prune_events(before).await {
-                Ok(pruned) if pruned != PrunedEvents::default() => {
-                    let PrunedEvents { archived, removed } = pruned;
-                    tracing::info!(archived, removed, "pruned old events (sizes in bytes)");
-                }
-                Ok(_) => {}
-                Err(error) => tracing::warn!(%error, "cannot prune old events"),
+            let cutoff = |name: &str| Some(now.minus(span(self.keep.of(original_of(name).unwrap_or(name))?)));
+            if let Err(error) = self.prune_events(&cutoff).await {
+                tracing::warn!(%error, "cannot prune old events");
             }
         }
+    }
+
+    /// Archives or removes the events before the cutoff for each tenant's name.
+    async fn prune_events(&self, cutoff: &dyn Fn(&str) -> Option<Timestamp>) -> Result<(), Failure> {
+        let _pruning = self.pruning.lock().await;
+        let before = self.machine.read(|state| {
+            let with_cutoff = |tenant| Some((tenant, cutoff(state.tenant_name(tenant)?)?));
+            prunable_chains(state).into_iter().filter_map(with_cutoff).collect()
+        });
+        let PrunedEvents { archived, removed } = self.projections.prune_events(before).await?;
+        if archived + removed > 0 {
+            tracing::info!(archived, removed, "pruned old events (sizes in bytes)");
+        }
+        Ok(())
+    }
+
+    async fn limit_size(&self) {
+        let Some(mut limit) = self.history_bytes.map(HistoryLimit::new) else { return };
+        let mut took = Duration::ZERO;
+        let mut next_warning = Duration::ZERO;
+        loop {
+            tokio::time::sleep((took * SIZE_INTERVAL_FACTOR).clamp(PRUNE_INTERVAL_MIN, SIZE_INTERVAL_MAX))
+                .await;
+            let began = SystemClock.monotonic();
+            if let Err(error) = self.prune_excess(&mut limit).await
+                && began >= next_warning
+            {
+                tracing::warn!(%error, "cannot keep the history within execution.keep_history_bytes");
+                next_warning = began + SIZE_WARNING_INTERVAL;
+            }
+            took = SystemClock.monotonic().saturating_sub(began);
+        }
+    }
+
+    async fn prune_excess(&self, limit: &mut HistoryLimit) -> Result<(), Box<dyn std::error::Error>> {
+        let data = self.data.clone();
+        let base_bytes = self.projections.log().base().map_or(0, |base| base.bytes());
+        let size = web::block(move || history_size(&data, base_bytes)).await?;
+        let Some(excess) = limit.excess(SystemClock.monotonic(), size) else { return Ok(()) };
+
+        // A node that is starting or partitioned may not know the latest legal holds.
+        self.service.ready().await?;
+        let tenants = self.machine.read(prunable_chains);
+        let with_output = self.machine.read(may_prune_output);
+        let projections = self.projections.clone();
+        let cutoff = web::block(move || projections.cutoff_to_free(excess, &tenants, with_output)).await??;
+        let cutoff =
+            cutoff.ok_or("what remains is under a legal hold, being moved, or in the newest files")?;
+
+        // Events first, so that nothing is deleted while the archive is unavailable.
+        self.prune_events(&|_| Some(cutoff)).await?;
+        let nothing = Retention { executions: Duration::ZERO, output: Duration::ZERO };
+        let pruned = nothing.prune(&self.machine, &self.projections, cutoff, &BTreeMap::new()).await?;
+        if pruned != Pruned::default() {
+            tracing::info!(before = %cutoff, pruned.executions, "pruned history beyond execution.keep_history_bytes");
+        }
+        Ok(())
     }
 }
 

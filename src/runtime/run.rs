@@ -443,8 +443,7 @@ fn spawn_background_tasks(
     let machine = node.machine.clone();
     let projections = node.projections.clone();
     actix_web::rt::spawn(Retention::of(&config.execution).run(machine.clone(), projections.clone()));
-    let events = EventRetention(config.storage.keep_events.clone());
-    actix_web::rt::spawn(events.run(machine.clone(), projections.clone()));
+    actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run());
     let group = node.group.clone();
     let data = node_config.data.clone();
     let eraser = Eraser { machine: machine.clone(), projections: projections.clone(), group, data };

@@ -187,3 +187,43 @@ fn a_legal_hold_prevents_pruning() {
     run_cli(&api, &["legal-hold", "release", "case-17"], None).expect(0);
     until("released events are pruned too", || executions(&api, &held).is_empty());
 }
+
+/// Exceeds the smallest size limit under a legal hold, and then releases the hold.
+fn exceed_the_size_limit(archive: Option<&Path>) -> Development {
+    let development = Development::start_as(|mut command| {
+        command.env("ESCAPEMENT__EXECUTION__KEEP_HISTORY_BYTES", (16 << 20).to_string());
+        command.envs(archive.map(|archive| ("ESCAPEMENT__STORAGE__ARCHIVE", archive)));
+        command
+    });
+    let api = development.api();
+    run_cli(&api, &["legal-hold", "place", "case-17", "--reason", "case 17"], None).expect(0);
+    let task = api.create_id(&with(noop("job", &manual()), json!({ "keep_executions": "1h" })));
+    await_status(&api, &run(&api, &task), "succeeded");
+    let large = LargeTask::create(&api);
+    (0..REPLACEMENTS).for_each(|_| large.change(&api));
+    let newest = run(&api, &task);
+    await_status(&api, &newest, "succeeded");
+    until("the hold is reported", || development.node.printed().contains("under a legal hold"));
+    assert_eq!(executions(&api, &task).len(), 2);
+
+    run_cli(&api, &["legal-hold", "release", "case-17"], None).expect(0);
+    until("the oldest execution is pruned", || executions(&api, &task).len() == 1);
+    assert_eq!(executions(&api, &task)[0]["id"], newest);
+    run_cli(&api, &["audit", "verify"], None).expect(0);
+    development
+}
+
+#[test]
+fn a_size_limit_prunes_the_oldest_history_that_is_not_held() {
+    let development = exceed_the_size_limit(None);
+    assert!(development.api().get("/api/audit/events?limit=1")["items"][0]["seq"].as_u64() > Some(1));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_size_limit_moves_events_to_the_archive() {
+    let archive = tempfile::tempdir().expect("a directory");
+    let development = exceed_the_size_limit(Some(archive.path()));
+    assert!(finished_segments(&archive.path().join("node-1")) > 0);
+    assert_eq!(development.api().get("/api/audit/events?limit=1")["items"][0]["seq"], 1);
+}

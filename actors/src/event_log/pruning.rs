@@ -87,6 +87,24 @@ impl EventLog {
         Ok(old)
     }
 
+    /// The time of the last record and the length of a tenant's oldest prunable files, until they have `bytes`.
+    pub(crate) fn oldest_files(
+        &self,
+        tenant: TenantId,
+        mut bytes: u64,
+    ) -> Result<Vec<(Timestamp, u64)>, Failure> {
+        let mut files = Vec::new();
+        for (_, segment) in self.segments().into_iter().flat_map(|segments| segments.finished(tenant)) {
+            if bytes == 0 {
+                break;
+            }
+            let Some(record) = self.record(tenant, segment.last)? else { break };
+            files.push((record.header.at, segment.length));
+            bytes = bytes.saturating_sub(segment.length);
+        }
+        Ok(files)
+    }
+
     /// Archives the files of a tenant up to a record. Returns whether there is an archive.
     pub(crate) fn archive(&self, tenant: TenantId, last: u64) -> Result<bool, Failure> {
         let Some(segments) = self.segments() else { return Ok(false) };

@@ -357,6 +357,11 @@ impl CapturedOutput {
         self.packs.prune(cutoff, limit)
     }
 
+    /// The time of the last line and the length of each finished file.
+    pub(crate) fn finished_files(&self) -> Vec<(Timestamp, u64)> {
+        self.packs.finished()
+    }
+
     /// Verifies a file, and reduces a damaged one to what is intact.
     pub(crate) fn salvage(&self, file: u64) -> io::Result<()> {
         self.packs.salvage(file)

@@ -413,6 +413,11 @@ impl Packs {
         })
     }
 
+    /// The time of the last line and the length of each finished file.
+    pub(super) fn finished(&self) -> Vec<(Timestamp, u64)> {
+        self.kept.read().values().filter(|it| it.finished).map(|it| (Timestamp(it.last), it.length)).collect()
+    }
+
     /// Removes files written entirely before `cutoff`, and about `limit` of their rows. Returns the number of
     /// rows removed.
     pub(super) fn prune(&self, cutoff: Timestamp, limit: usize) -> io::Result<usize> {

@@ -26,6 +26,31 @@ pub struct PrunedEvents {
 }
 
 impl Projections {
+    /// Returns the earliest cutoff that frees `bytes`, or as many as possible, in files of these tenants' events and
+    /// optionally of output. `None` if no file can be pruned. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`Failure`] if events cannot be read.
+    pub fn cutoff_to_free(
+        &self,
+        bytes: u64,
+        tenants: &[TenantId],
+        with_output: bool,
+    ) -> Result<Option<Timestamp>, Failure> {
+        let mut files = if with_output { self.output().finished_files() } else { Vec::new() };
+        for tenant in tenants {
+            files.extend(self.log().oldest_files(*tenant, bytes)?);
+        }
+        files.sort_unstable();
+
+        let mut freed = 0;
+        let sufficient = files.iter().find(|(_, length)| {
+            freed += length;
+            freed >= bytes
+        });
+        Ok(sufficient.or(files.last()).map(|(at, _)| Timestamp(at.0.saturating_add(1))))
+    }
+
     /// Prunes whole files of events older than each tenant's cutoff. Nothing is pruned while the history is
     /// incomplete, while the log is [held](crate::event_log::EventLog::hold), or if it would free less space
     /// than the compaction snapshot needs.

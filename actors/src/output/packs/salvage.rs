@@ -118,6 +118,8 @@ impl Packs {
         rows: &[(Vec<u8>, Vec<u8>)],
         expired: Timestamp,
     ) -> io::Result<()> {
+        // A size limit prunes files before they expire, and their rows only afterwards.
+        let pruned_before = || expired.0.max(self.pruned_before.load(std::sync::atomic::Ordering::Relaxed));
         let mut batch: Vec<Write> = Vec::new();
         for (key, value) in rows {
             let Some(location) = Location::read(value).filter(|location| location.at != REPORTED) else {
@@ -127,7 +129,7 @@ impl Packs {
             let (name, reason) = match self.kept.read().get(&file) {
                 Some(kept) if location.at < kept.length => continue,
                 Some(kept) => (name(file, kept), "it was truncated or replaced by an older copy"),
-                None if i64::try_from(file).is_ok_and(|begun| begun < expired.0) => continue,
+                None if i64::try_from(file).is_ok_and(|begun| begun < pruned_before()) => continue,
                 None => (format!("{FOLDER}/{file:015}*"), "it was deleted"),
             };
             batch.push(Location { at: REPORTED, ..location }.row(key_of(key)?));
