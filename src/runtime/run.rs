@@ -443,6 +443,7 @@ fn spawn_background_tasks(
     let machine = node.machine.clone();
     let projections = node.projections.clone();
     actix_web::rt::spawn(Retention::of(&config.execution).run(machine.clone(), projections.clone()));
+    node.service.alert_service().watch_disks(config.keep_history_bytes());
     actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run());
     let group = node.group.clone();
     let data = node_config.data.clone();

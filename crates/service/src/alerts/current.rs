@@ -4,7 +4,7 @@
 //! metric would flood the log. The node that shows an alert measures it again.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_domain::alert::AlertFinding;
@@ -14,6 +14,7 @@ use escapement_domain::timestamp::Timestamp;
 use parking_lot::Mutex;
 
 use super::disk_forecast::DiskHistory;
+use super::disk_writers::WriterSamples;
 use super::evaluation::alerts_caller;
 use super::service::read_rule;
 use super::{AlertMetric, AlertRule, AlertService};
@@ -34,6 +35,9 @@ type RuleKey = (String, String, Timestamp);
 #[derive(Debug, Default)]
 pub(crate) struct AlertMemory {
     pub(super) disks: Mutex<DiskHistory>,
+    pub(super) writers: Mutex<WriterSamples>,
+    /// Set if the disks are watched without a rule: the limit of a node's history in bytes, if it has one.
+    pub(super) disk_watch: OnceLock<Option<u64>>,
     /// Texts that were slow to measure, each with its expiry on the monotonic clock.
     texts: Mutex<BTreeMap<RuleKey, (Duration, Arc<str>)>>,
 }

@@ -22,6 +22,8 @@ use crate::error::ServiceError;
 use crate::read_models::{ExecutionQuery, ExecutionRow, QUARTER, RollupCollector, TaskPredicate};
 use crate::reports::large_ranges::existing_tasks;
 
+/// The actor of the events that evaluations cause.
+pub(super) const ALERTS_SUBJECT: &str = "alerts";
 pub(super) const PAGE: usize = 1_000;
 /// Up to this many executions, a window is measured exactly. With more, it is measured from rollups.
 const EXACT_WINDOW_MAX: u64 = 20_000;
@@ -39,8 +41,12 @@ pub struct BacktestFinding {
 
 /// The caller on whose behalf a rule is evaluated.
 pub(super) fn alerts_caller(tenant: &str, name: &str) -> Caller {
-    let principal =
-        Principal { subject: "alerts".into(), tenant: tenant.into(), roles: vec![Role::Admin], limits: None };
+    let principal = Principal {
+        subject: ALERTS_SUBJECT.into(),
+        tenant: tenant.into(),
+        roles: vec![Role::Admin],
+        limits: None,
+    };
     let correlation_id = format!("alert-{name}").into();
     Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local }
 }
@@ -119,7 +125,7 @@ impl<'a> AlertService<'a> {
     ) -> Result<Option<Reading>, ServiceError> {
         Ok(match rule.figure {
             AlertMetric::DiskFree => self.read_disk_free(rule).await,
-            AlertMetric::DiskFullIn => self.read_disk_forecast(rule, is_raised).await,
+            AlertMetric::DiskFullIn => self.read_disk_forecast(caller, rule, is_raised).await,
             AlertMetric::QueueLength | AlertMetric::QueueAge => Some(self.read_queue(caller, rule)),
             _ => self.read_executions(caller, rule).await?,
         })

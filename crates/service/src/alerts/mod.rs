@@ -6,6 +6,7 @@
 mod backtest;
 pub(crate) mod current;
 mod disk_forecast;
+mod disk_writers;
 mod disks;
 pub(crate) mod evaluation;
 pub mod input;

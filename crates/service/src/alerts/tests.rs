@@ -148,3 +148,84 @@ async fn a_filling_disk_alerts_until_space_is_freed() {
     sample(50_000, Level::Ample).await;
     assert_eq!(scene.settled().await, ["no disk is filling"]);
 }
+
+impl Scene {
+    /// Samples a disk of 7,800 MiB with this much history, one minute later.
+    async fn sample(&self, history_mib: u64) {
+        let used = DiskUse { event_log: history_mib << 20, ..DiskUse::default() };
+        let disk = DiskStatus { used, free: Some((7_800 - history_mib) << 20), level: Level::Ample };
+        *self.node.cluster.disk.lock() = Some(disk);
+        self.node.advance(60_000);
+        self.fold().await;
+        self.node.service.alert_service().sample_disks().await;
+    }
+
+    async fn warnings(&self, caller: &Caller) -> String {
+        self.node
+            .service
+            .cluster_service()
+            .cluster_status(caller)
+            .await
+            .expect("allowed")
+            .warnings()
+            .join("\n")
+    }
+}
+
+#[actix_web::test]
+async fn a_filling_disk_is_reported_without_a_rule_and_names_only_visible_tasks() {
+    let scene = Scene::start(VERSION).await;
+    let service = &scene.node.service;
+    let alerts = service.alert_service();
+    alerts.watch_disks(None);
+    let bob = caller("bob", "globex", &[Role::Admin]);
+    for admin in [&scene.ada, &bob] {
+        let text = br#"{"channel":{"type":"event","event":"trouble"}}"#;
+        let input =
+            crate::notifications::input::notification(json::parse(text).expect("JSON")).expect("valid");
+        service.notification_service().put_notification(admin, "team", input).await.expect("saved");
+    }
+    for minute in 0..180 {
+        scene.sample(10 * minute).await;
+    }
+    assert!(alerts.all_alerts().is_empty());
+    for letter in 'a'..='h' {
+        let action = serde_json::json!({ "type": "queue", "queue": "q", "payload": letter.to_string().repeat(150_000) });
+        let text = format!(r#"{{"name":"job","trigger":{{"type":"manual"}},"action":{action}}}"#);
+        let tasks = service.task_service();
+        let checked =
+            tasks.check_new(&scene.ada, json::parse(text.as_bytes()).expect("JSON"), "").expect("valid");
+        tasks.update_task(&scene.ada, scene.task, None, checked).await.expect("replaced");
+    }
+    scene.sample(1_800).await;
+
+    let root = caller("root", "globex", &[Role::ClusterAdmin]);
+    assert!(scene.warnings(&root).await.contains("`job` of tenant acme (about 1 MiB)"));
+    for (admin, sees_task) in [(&scene.ada, true), (&bob, false)] {
+        alerts.check_alert(admin.tenant(), "disk-filling").await.expect("evaluated");
+        let raised = alerts.find_alert(admin.tenant(), "disk-filling").expect("added").raised;
+        for text in [&*raised[&None].1.reason, &scene.warnings(admin).await] {
+            assert!(text.contains("full in 10h") && text.contains("`job`") == sees_task, "{text}");
+        }
+    }
+
+    scene.sample(0).await;
+    for (tenant, name) in alerts.all_alerts() {
+        alerts.check_alert(&tenant, &name).await.expect("evaluated");
+    }
+    scene.sample(0).await;
+    assert_eq!(scene.settled().await, ["no disk is filling"]);
+    assert!(alerts.all_alerts().is_empty());
+}
+
+#[actix_web::test]
+async fn growth_up_to_a_size_limit_warns_only_if_the_limit_does_not_fit() {
+    for (limit_mib, warns) in [(4_000, false), (9_000, true)] {
+        let scene = Scene::start(VERSION).await;
+        scene.node.service.alert_service().watch_disks(Some(limit_mib << 20));
+        for minute in 0..=180 {
+            scene.sample(10 * minute).await;
+        }
+        assert_eq!(scene.warnings(&scene.ada).await.contains("will be full"), warns);
+    }
+}

@@ -158,6 +158,7 @@ impl<'a> SecretService<'a> {
         caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
         let (mut status, keys) =
             futures::join!(self.cluster_service().group_status(), self.master_key_status(STATUS_TIMEOUT));
+        status.own_warnings.extend(self.alert_service().disk_warning(caller, &status));
         status.own_warnings.extend(keys.warnings());
         status.own_warnings.extend(self.shard_service().cold_start_warnings());
         let tenant = &caller.principal.tenant;
