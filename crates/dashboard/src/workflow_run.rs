@@ -16,6 +16,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::Plan;
 use escapement_service::Consistency;
+use escapement_service::LargeRead;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 
@@ -30,6 +31,9 @@ use crate::frame::{Frame, Page, Visitor};
 use crate::paging::{excerpt, shrunk};
 use crate::runs::history::ExecutionHistory;
 use crate::runs::{DELETED_TASK, state};
+
+/// The matrix items of a run whose page needs little memory.
+const SMALL_RUN_ITEMS_MAX: usize = 1_000;
 
 /// The waiting approvals that get a button.
 const APPROVALS_MAX: usize = 5;
@@ -170,8 +174,12 @@ pub(crate) async fn show(mut visitor: Visitor, row: &ExecutionRow) -> Page {
     // The row was read linearizably, so local reads are fresh enough.
     visitor.caller.consistency = Consistency::Local;
     let (visitor, service, caller) = (&visitor, &visitor.call.service, &visitor.caller);
+    let turn = service.take_turn(caller, LargeRead::Run).await;
     let view = service.workflow_service().workflow_run(caller, row.id).await?;
     let view = view.ok_or_else(|| Problem::not_found("the run has been removed"))?;
+    // The rest may wait for the output of another node, so a small run lets the next page go ahead.
+    let _turn =
+        (view.steps.iter().map(|step| step.items.len()).sum::<usize>() > SMALL_RUN_ITEMS_MAX).then_some(turn);
     let row = view.row.clone();
     let mut run =
         Run { visitor, view, plan: service.workflow_service().plan_of(&row).await?, selected: None };

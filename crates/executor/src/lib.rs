@@ -73,7 +73,7 @@ pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,
 };
-pub use tenant_threads::run_for_tenant;
+pub use tenant_threads::{run_for_tenant, turn_for_tenant};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};
 pub use users::ProcessUsers;

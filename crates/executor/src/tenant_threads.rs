@@ -7,11 +7,12 @@ use std::num::NonZero;
 use std::sync::{Arc, LazyLock, Weak};
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 static THREADS_PER_TENANT: LazyLock<usize> =
     LazyLock::new(|| (std::thread::available_parallelism().map_or(1, NonZero::get) / 4).max(1));
 static THREADS: TenantShares = TenantShares::new();
+static TURNS: TenantShares = TenantShares::new();
 
 /// A semaphore for each tenant that has work.
 pub(crate) struct TenantShares(Mutex<BTreeMap<String, Weak<Semaphore>>>);
@@ -30,6 +31,12 @@ impl TenantShares {
             share
         })
     }
+}
+
+/// Waits for a tenant's turn at one kind of work that has several stages. A tenant has as many turns as threads.
+#[escapement_boxed::boxed]
+pub async fn turn_for_tenant(tenant: &str, kind: u8) -> Option<OwnedSemaphorePermit> {
+    TURNS.of(&format!("{kind}/{tenant}"), *THREADS_PER_TENANT).acquire_owned().await.ok()
 }
 
 /// Runs `work` on another thread, after the tenant's earlier work. Dropping the future does not stop work that has begun.

@@ -105,6 +105,7 @@ pub use self::limits::quotas::QuotaView;
 pub use self::monitors::pings::Signal;
 use self::notifications::Messenger;
 pub use self::notifications::service::{NotificationInput, NotificationView, ProblemView};
+pub use self::offloading::{LargeRead, ReadTurn};
 pub use self::read_models::{Outputs, ReadModels};
 pub use self::schedules::backfills::BackfillView;
 pub use self::schedules::calendars::{CalendarPage, CalendarView};

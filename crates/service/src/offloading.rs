@@ -1,11 +1,15 @@
 //! Moves work off the calling thread when user input can make it long: validating documents, and reading large runs.
+//!
+//! Invariant: a read that keeps much in memory while it waits takes its [turn](Service::take_turn) before it loads anything.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use escapement_boxed::boxed;
 use escapement_domain::task::parameters::Parameter;
-use escapement_executor::{is_quick_to_check, run_for_tenant};
+use escapement_executor::{is_quick_to_check, run_for_tenant, turn_for_tenant};
 use escapement_formats::json::{self, Node, ValidationError};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Service;
 use crate::caller::Caller;
@@ -25,7 +29,40 @@ pub(crate) fn are_slow_values(declared: &BTreeMap<String, Parameter>, body: Node
     !declared.is_empty() && !is_quick_to_check(declared, body.text().len())
 }
 
+/// A kind of read that can load much. A read that has a turn may wait only for one of a later kind, or it could deadlock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LargeRead {
+    /// A report.
+    Report,
+    /// The steps of a run.
+    Run,
+    /// Test results, which may wait for other nodes.
+    Tests,
+    /// Statistics, which pages wait for.
+    Statistics,
+    /// Many events or executions.
+    History,
+}
+
+/// A tenant's turn at a large read. It ends when this is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct ReadTurn {
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
 impl Service {
+    /// Waits for the earlier reads of this kind by the caller's tenant, so that memory does not grow with their number.
+    #[boxed]
+    pub async fn take_turn(&self, caller: &Caller, kind: LargeRead) -> ReadTurn {
+        // Simulated nodes share a process, and with it the turns.
+        if !self.has_threads.load(Ordering::Relaxed) {
+            return ReadTurn { _permit: None };
+        }
+        ReadTurn { _permit: turn_for_tenant(caller.tenant(), kind as u8).await }
+    }
+
     /// Lets validation use other threads from now on. The simulator does not call it, because it has only one.
     pub fn validate_in_background(&self) {
         self.has_threads.store(true, Ordering::Relaxed);

@@ -6,7 +6,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::Span;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
-use escapement_service::{Caller, Consistency, TaskView};
+use escapement_service::{Caller, Consistency, LargeRead, TaskView};
 
 use crate::formatting::{StatusIcon, format_duration, format_rough_duration};
 use crate::frame::Visitor;
@@ -72,6 +72,7 @@ impl RunGrid {
     pub(super) async fn of(visitor: &Visitor, task: &TaskView, rows: &[Arc<ExecutionRow>]) -> Option<Self> {
         task.definition.action.steps().first()?;
         let caller = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
+        let _turn = visitor.call.service.take_turn(&caller, LargeRead::Run).await;
         let (mut views, mut executions) = (Vec::new(), 0);
         for row in rows.iter().filter(|row| row.workflow.is_some()).take(COLUMNS) {
             // Retention may have removed it since.

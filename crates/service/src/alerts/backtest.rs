@@ -18,6 +18,7 @@ use super::evaluation::{BacktestFinding, PAGE, about};
 use super::{AlertMetric, AlertRule, AlertService, BASELINE_DAYS, BASELINE_EXECUTIONS, Samples};
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 use crate::read_models::{
     ExecutionQuery, ExecutionRow, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, TimeWindow,
 };
@@ -58,6 +59,7 @@ impl<'a> AlertService<'a> {
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+        let _turn = self.take_turn(caller, LargeRead::History).await;
         let baseline = if rule.limit.is_some() { Span::ZERO } else { Span::hours(24 * (BASELINE_DAYS + 1)) };
         let since = from.minus(rule.over.max(baseline));
         let quarters = self.deps.read_models.quarters(tenant, (since, to))?;

@@ -19,6 +19,7 @@ use escapement_security::Permission;
 use super::ChangeService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 use crate::read_models::{EventQuery, Mark};
 
 /// The changes that one request examines, including those that its caller may not see.
@@ -237,6 +238,7 @@ impl<'a> ChangeService<'a> {
         else {
             return Ok(None);
         };
+        let _turn = self.take_turn(caller, LargeRead::History).await;
         let read = move |service: &crate::Service| {
             let first = service.event_at(tenant, id)?.filter(|record| Subject::changed_by(record).is_some());
             let records =

@@ -20,7 +20,7 @@ pub use table::table;
 use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
 use crate::read_models::{QUARTER, UNDIGESTED_EVENTS_MAX};
-use crate::{Caller, Service, ServiceError};
+use crate::{Caller, LargeRead, Service, ServiceError};
 
 crate::feature::feature_service! {
     /// Reports.
@@ -87,6 +87,7 @@ impl Report {
     /// [`ServiceError`].
     #[boxed]
     pub async fn make(service: &Service, caller: &Caller, query: ReportQuery) -> Result<Self, ServiceError> {
+        let _turn = service.take_turn(caller, LargeRead::Report).await;
         let from = query.from();
         let to = query.to;
         let count = async |from: Timestamp, to: Timestamp, step: Option<Span>, tasks: Option<usize>| {

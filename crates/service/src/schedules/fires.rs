@@ -32,6 +32,7 @@ use super::ScheduleService;
 use crate::audit::service::may_audit;
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 use crate::read_models::EventQuery;
 
 /// Events read per batch.
@@ -164,6 +165,7 @@ impl<'a> ScheduleService<'a> {
         let listing = match cached {
             Some(listing) => listing,
             None => {
+                let _turn = self.take_turn(caller, LargeRead::History).await;
                 let mut scheduled = self.reconcile(name, tenant.is_some(), query).await?;
                 let mut timers = ReconciledTimers::default();
                 if let Some(number) = self.tenant_number(name) {

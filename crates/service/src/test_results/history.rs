@@ -291,7 +291,8 @@ impl History {
                         place,
                         full_name: full_name.clone(),
                         name,
-                        changes: Vec::new(),
+                        // A first push would allocate four, and most cases only appear and disappear.
+                        changes: Vec::with_capacity(2),
                         number: None,
                     });
                     self.cases.len() - 1

@@ -20,6 +20,7 @@ use super::search::{NAMES_MAX, best_matches};
 use super::trend::{TestRun, TestTrend, Window};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 
 /// The number of a task's latest executions that a query covers by default.
@@ -75,6 +76,7 @@ impl<'a> TestResultService<'a> {
         id: ExecutionId,
     ) -> Result<ExecutionTests, ServiceError> {
         let row = self.execution_service().execution(caller, id).await?;
+        let _turn = self.take_turn(caller, LargeRead::Tests).await;
         let mut budget = self.budget(1);
         let mut tests = self.load(caller.tenant(), &row, &mut budget).await?.unwrap_or_default();
         if self.may_have_results(caller, &row) {
@@ -145,6 +147,7 @@ impl<'a> TestResultService<'a> {
             (names, runs, problems)
         };
         let (names, mut runs, problems) = self.over_window(caller, query, 1, find).await?;
+        let _turn = self.take_turn(caller, LargeRead::Tests).await;
         // The history has approximate durations, so the files are used as far as they are at hand.
         let mut budget = self.budget(4);
         for (run, results) in runs.iter_mut().filter(|(_, results)| !results.is_empty()) {
@@ -216,6 +219,7 @@ impl<'a> TestResultService<'a> {
         parts: u32,
         compute: impl FnOnce(Window) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
+        let _turn = self.take_turn(caller, LargeRead::Tests).await;
         let window = self.window(caller, query, self.budget(parts)).await?;
         Ok(self.compute(caller, move || compute(window)).await)
     }

@@ -13,6 +13,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_executor::junit::CaseResult;
 use escapement_formats::json;
 use escapement_security::Role;
+use futures::FutureExt as _;
 
 use super::CaseStatus::{self, Failed, Flaky, Passed, Skipped};
 use super::history::{History, RunRecord, RunSummary};
@@ -21,7 +22,7 @@ use super::search::best_matches;
 use super::trend::{flaky_runs, group_of};
 use super::{CaseGroup, CaseSource, ExecutionTests, MergedCase};
 use crate::testing::{TestNode, caller};
-use crate::{Caller, Consistency};
+use crate::{Caller, Consistency, LargeRead};
 
 /// Merges the attempts of one execution. Each message is the number of its attempt.
 fn merged(execution: u128, attempts: &[&[(&str, CaseStatus)]]) -> Vec<MergedCase> {
@@ -247,4 +248,23 @@ async fn a_local_read_has_the_results_that_the_state_has() {
     let ada = Caller { consistency: Consistency::Local, ..ada };
     let runs = node.service.test_result_service().trend(&ada, task, 1).await.expect("a trend").runs;
     assert!(matches!(&runs[..], [run] if run.counts.is_some()), "{runs:?}");
+}
+
+#[actix_web::test]
+async fn a_trend_loads_nothing_before_its_turn() {
+    let (node, ada, task) = node_with_lagging_read_models().await;
+    let service = &node.service;
+    node.projections.wait_folded(node.machine.applied()).await.expect("folded");
+    service.validate_in_background();
+    let turns: Vec<_> =
+        std::iter::from_fn(|| service.take_turn(&ada, LargeRead::Tests).now_or_never()).collect();
+    assert!(service.take_turn(&caller("bob", "globex", &[]), LargeRead::Tests).now_or_never().is_some());
+
+    let local = Caller { consistency: Consistency::Local, ..ada.clone() };
+    let mut trend = Box::pin(service.test_result_service().trend(&local, task, 2));
+    assert!((&mut trend).now_or_never().is_none());
+    node.succeed(service.task_service().run_task(&ada, task).await.expect("started").id);
+
+    drop(turns);
+    assert_eq!(trend.await.expect("a trend").runs.len(), 2, "it has the run that ended while it waited");
 }

@@ -14,6 +14,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::audit::event::{Chain, Chains, Checkpoint, Event};
 use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, FireTotals};
+use escapement_service::LargeRead;
 use escapement_service::ServiceError;
 use escapement_service::read_models::EventQuery;
 use escapement_service::schedules::fires::FiresQuery;
@@ -170,6 +171,7 @@ pub(crate) async fn scheduling_state(call: Call) -> Result<HttpResponse, Problem
     let caller = call.reader(&mut parameters);
     let from = parameters.instant("from").unwrap_or_else(|| call.service.now());
     parameters.finish()?;
+    let _turn = call.service.take_turn(&caller, LargeRead::History).await;
     let state = call.service.audit_service().scheduling_state(&caller, from).await?;
     let bytes = call.service.compute(&caller, move || state.encode()).await;
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(bytes))
