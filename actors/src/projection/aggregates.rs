@@ -72,7 +72,7 @@ impl MillisHistogram {
     }
 
     /// Replaces one value with another.
-    fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
+    pub(super) fn replace(&mut self, before: Option<u64>, after: Option<u64>) {
         if before != after {
             before.into_iter().for_each(|millis| decrement(&mut self.buckets, bucket_of::<BITS>(millis)));
             after.into_iter().for_each(|millis| self.add(millis));

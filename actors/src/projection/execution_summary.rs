@@ -131,7 +131,13 @@ pub(super) fn failures(
     limit: usize,
 ) -> Result<Vec<(ExecutionId, TaskId)>, Failure> {
     let has_failed = |row: &ExecutionRow| row.status.is_failure() && !row.id.is_step();
-    let in_memory = models.read().executions.newest(tenant, range.clone(), has_failed, limit);
+    let in_memory = models.read().executions.newest_with_status(
+        tenant,
+        range.clone(),
+        Some(Status::Failed),
+        &has_failed,
+        limit,
+    );
     let mut found: BTreeMap<ExecutionId, TaskId> =
         in_memory.into_iter().map(|row| (row.id, row.task)).collect();
     for status in Status::FAILURES {

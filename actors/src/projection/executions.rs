@@ -14,13 +14,14 @@ use std::sync::Arc;
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
+use super::rollup::{LongestExecution, queue_time};
 use super::timers;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -85,6 +86,24 @@ pub(super) struct Transition {
     pub(super) scheduled_at: Timestamp,
     pub(super) before: Option<ExecutionMetrics>,
     pub(super) after: ExecutionMetrics,
+    pub(super) task: TaskId,
+    pub(super) queue_time_before: Option<u64>,
+    pub(super) queue_time: Option<u64>,
+    pub(super) finished: Option<LongestExecution>,
+}
+
+impl Transition {
+    fn to(row: &ExecutionRow, before: Option<ExecutionMetrics>, queue_time_before: Option<u64>) -> Self {
+        Self {
+            scheduled_at: row.scheduled_at,
+            before,
+            after: ExecutionMetrics::of(row),
+            task: row.task,
+            queue_time_before,
+            queue_time: queue_time(row),
+            finished: LongestExecution::of(row),
+        }
+    }
 }
 
 /// The executions written in a batch.
@@ -134,10 +153,9 @@ impl Executions {
         let mut created = ExecutionRow::created_by(record);
         let reopens = matches!(record.event, Event::TaskReopened { .. });
         if let Some(row) = created.take_if(|_| !reopens) {
-            let scheduled_at = row.scheduled_at;
-            let after = ExecutionMetrics::of(&row);
+            let transition = Transition::to(&row, None, None);
             self.begin(row, record.header.sequence);
-            return Ok((!execution.is_step()).then_some(Transition { scheduled_at, before: None, after }));
+            return Ok((!execution.is_step()).then_some(transition));
         }
         if let Some((row, resumed)) = created.as_mut().zip(self.resumed.take())
             && resumed.execution() == execution
@@ -167,16 +185,17 @@ impl Executions {
         // Retention may have removed a finished execution, or be about to.
         entry.indexed &= !reopens;
         let before = Some(ExecutionMetrics::of(&entry.row));
+        let queue_time_before = queue_time(&entry.row);
         Arc::make_mut(&mut entry.row).evolve(record);
-        let scheduled_at = entry.row.scheduled_at;
-        let after = ExecutionMetrics::of(&entry.row);
+        let transition = Transition::to(&entry.row, before, queue_time_before);
+        let after = &transition.after;
         if !entry.is_deferred || after.status.is_final() {
             self.dirty.insert(key);
         }
         if after.status.is_final() {
             self.ended.insert(key, slot.remove());
         }
-        Ok((!execution.is_step()).then_some(Transition { scheduled_at, before, after }))
+        Ok((!execution.is_step()).then_some(transition))
     }
 
     /// Forgets the executions of a tenant.
@@ -311,11 +330,24 @@ impl Executions {
         matches: impl Fn(&ExecutionRow) -> bool,
         limit: usize,
     ) -> Vec<Arc<ExecutionRow>> {
+        self.newest_with_status(tenant, range, None, &matches, limit)
+    }
+
+    /// As [`Self::newest`]. If `matches` requires a final `status`, the backlog is not searched.
+    pub(super) fn newest_with_status(
+        &self,
+        tenant: TenantId,
+        range: std::ops::Range<ExecutionId>,
+        status: Option<Status>,
+        matches: &dyn Fn(&ExecutionRow) -> bool,
+        limit: usize,
+    ) -> Vec<Arc<ExecutionRow>> {
         if range.is_empty() {
             return Vec::new();
         }
         let mut rows = Vec::new();
-        for entries in [&self.open, &self.ended] {
+        let open = (!status.is_some_and(Status::is_final)).then_some(&self.open);
+        for entries in open.into_iter().chain([&self.ended]) {
             let newest = entries.range((tenant, range.start)..(tenant, range.end)).rev();
             rows.extend(newest.map(|(_, entry)| &entry.row).filter(|row| matches(row)).take(limit).cloned());
         }

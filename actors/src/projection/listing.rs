@@ -163,7 +163,13 @@ pub(super) fn list(
     let wanted = query.limit.saturating_add(1);
     let mut range = query.range();
     let mut found = BTreeMap::new();
-    let in_memory = models.read().executions.newest(tenant, range.clone(), |row| query.matches(row), wanted);
+    let in_memory = models.read().executions.newest_with_status(
+        tenant,
+        range.clone(),
+        query.status,
+        &|row| query.matches(row),
+        wanted,
+    );
     if in_memory.len() == wanted {
         // Anything older than these cannot be on the page.
         range.start = in_memory.last().map_or(range.start, |row| row.id);
@@ -203,8 +209,13 @@ fn scan_storage(
         let memory = models.read();
         // A changing execution moves between indexes, and a scan of both could miss it. A run has one index.
         if query.run.is_none() || query.status.is_some() {
-            let changed =
-                memory.executions.newest(tenant, range.clone(), |row| query.matches(row), query.limit + 1);
+            let changed = memory.executions.newest_with_status(
+                tenant,
+                range.clone(),
+                query.status,
+                &|row| query.matches(row),
+                query.limit + 1,
+            );
             found.extend(changed.into_iter().map(|row| (row.id, row)));
         }
         for _ in 0..SCAN_BATCH {

@@ -156,7 +156,7 @@ impl Models {
         let statistics = self.statistics.entry(tenant).or_default();
         if let Some(moved) = moved {
             statistics.record_transition(moved.before.map(|before| before.status), moved.after.status);
-            self.quarters.fold(tenant, &moved, storage)?;
+            self.quarters.fold(tenant, &moved, record.header.at, storage)?;
             // A lent occurrence is late by its start on the host. One that is lost without a start has no lateness.
             if let Event::TaskStarted { holder, .. } = &record.event
                 && let Some(lent) = holder.lent()
@@ -238,7 +238,7 @@ impl Models {
         let flush = ModelsFlush {
             executions: self.executions.flush_into(flush, batch),
             notes: self.notes.flush_into(batch),
-            quarters: self.quarters.flush_into(batch),
+            quarters: self.quarters.flush_into(flush, batch),
             summaries: self.summaries.flush_into(batch),
         };
         // Update checkpoints whose tenants no longer have deferred executions.

@@ -14,7 +14,8 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use super::aggregates::ExecutionAggregates;
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
-use super::executions::{self, Transition};
+use super::executions::{self, Flush, Transition};
+use super::live_rollups::LiveRollups;
 use super::scan_all;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -33,6 +34,7 @@ type Key = (TenantId, u64);
 pub(super) struct Quarters {
     changed: BTreeMap<Key, ExecutionAggregates>,
     dirty: BTreeSet<Key>,
+    pub(super) live: LiveRollups,
 }
 
 /// The quarters that went into a batch.
@@ -42,6 +44,11 @@ pub(super) struct QuartersFlush(BTreeSet<Key>);
 /// Returns the number of the quarter that contains a time.
 fn number(at: Timestamp) -> u64 {
     u64::try_from(at.0).unwrap_or(0) / QUARTER.0
+}
+
+/// Returns the start of the quarter with this number.
+fn begin(number: u64) -> Timestamp {
+    Timestamp(0).plus(Span(number * QUARTER.0))
 }
 
 impl Quarters {
@@ -82,17 +89,22 @@ impl Quarters {
         &mut self,
         tenant: TenantId,
         transition: &Transition,
+        now: Timestamp,
         storage: &dyn Storage,
     ) -> Result<(), Failure> {
         let key = (tenant, number(transition.scheduled_at));
+        let live_key = (tenant, begin(key.1));
         let aggregates = match self.changed.entry(key) {
             Slot::Occupied(known) => known.into_mut(),
             Slot::Vacant(vacant) => {
                 let stored = storage.get(Tree::Quarters, &keys::numbered(tenant, key.1))?;
-                vacant.insert(stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default())
+                let stored = stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
+                self.live.follow(live_key, &stored, now, storage)?;
+                vacant.insert(stored)
             }
         };
         aggregates.change(transition.before.as_ref(), &transition.after);
+        self.live.fold(live_key, transition, now);
         self.dirty.insert(key);
         Ok(())
     }
@@ -102,23 +114,27 @@ impl Quarters {
         let mut known: BTreeSet<Key> =
             self.changed.range((tenant, 0)..=(tenant, u64::MAX)).map(|(key, _)| *key).collect();
         known.extend(stored(storage, tenant, 0..u64::MAX)?.into_iter().map(|(number, _)| (tenant, number)));
+        self.live.forget(tenant);
         self.dirty.extend(&known);
         self.changed.extend(known.into_iter().map(|key| (key, ExecutionAggregates::default())));
         Ok(())
     }
 
-    pub(super) fn flush_into(&mut self, batch: &mut Vec<Write>) -> QuartersFlush {
+    pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) -> QuartersFlush {
         let flushing = std::mem::take(&mut self.dirty);
         batch.extend(flushing.iter().filter_map(|key| {
             let aggregates = self.changed.get(key)?;
+            self.live.note_quarter((key.0, begin(key.1)), aggregates);
             let value = (!aggregates.is_empty()).then(|| aggregates.encode());
             Some(Write { tree: Tree::Quarters, key: keys::numbered(key.0, key.1), value })
         }));
+        self.live.flush_into(flush, batch);
         QuartersFlush(flushing)
     }
 
     /// Evicts written quarters that have not changed since.
     pub(super) fn flushed(&mut self, flush: &QuartersFlush) {
+        self.live.flushed();
         flush.0.iter().filter(|key| !self.dirty.contains(key)).for_each(|key| drop(self.changed.remove(key)));
     }
 
@@ -141,7 +157,6 @@ impl Quarters {
         let changed = self.changed.range((tenant, range.start)..(tenant, range.end));
         found.extend(changed.map(|((_, number), aggregates)| (*number, aggregates.clone())));
         found.retain(|_, aggregates| !aggregates.is_empty());
-        let begin = |number: u64| Timestamp(0).plus(Span(number * QUARTER.0));
         Ok(found.into_iter().map(|(number, aggregates)| (begin(number), aggregates)).collect())
     }
 

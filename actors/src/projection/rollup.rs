@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::aggregates::{ExecutionAggregates, MillisHistogram};
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
+use super::executions::Transition;
 
 /// The most tasks that a collector tracks individually. This bounds its memory.
 pub const ROLLUP_TASKS_MAX: usize = 50_000;
@@ -35,16 +36,30 @@ pub struct LongestExecution {
     pub id: ExecutionId,
 }
 
+impl LongestExecution {
+    pub(super) fn of(row: &ExecutionRow) -> Option<Self> {
+        Some(Self { started_at: row.started_at?, ran: row.final_duration()?, id: row.id })
+    }
+}
+
+/// The milliseconds that an execution waited for its first attempt.
+pub(super) fn queue_time(row: &ExecutionRow) -> Option<u64> {
+    Some(row.started_at?.since(row.fired_at?).0)
+}
+
 impl Rollup {
     /// Adds an execution.
     pub fn add(&mut self, row: &ExecutionRow) {
         self.metrics.add(&ExecutionMetrics::whole(row));
-        let Some(started_at) = row.started_at else { return };
-        if let Some(fired_at) = row.fired_at {
-            self.queue_times.add(started_at.since(fired_at).0);
-        }
-        let finished = row.final_duration().map(|ran| LongestExecution { ran, started_at, id: row.id });
-        self.longest = self.longest.max(finished);
+        self.queue_times.replace(None, queue_time(row));
+        self.longest = self.longest.max(LongestExecution::of(row));
+    }
+
+    /// Records a new or changed execution.
+    pub(super) fn change(&mut self, transition: &Transition) {
+        self.metrics.change(transition.before.as_ref(), &transition.after);
+        self.queue_times.replace(transition.queue_time_before, transition.queue_time);
+        self.longest = self.longest.max(transition.finished);
     }
 
     /// Merges the metrics of other executions.

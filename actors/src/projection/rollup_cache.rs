@@ -1,12 +1,13 @@
 //! Stored rollups: each task's metrics per quarter of an hour, hour, four hours and day.
 //!
 //! A time range is covered by the longest rollups that fit in it, so reading it costs the same however many
-//! executions ran. Rollups are a cache, built in the background or by their first reader. Folding never
-//! writes them, so they add no work per execution, and data of any release needs no migration.
+//! executions ran. Rollups are a cache, built in the background or by their first reader, so data of any
+//! release needs no migration. Those of recent quarters are [kept up to date](super::live_rollups).
 //!
 //! Invariant: a rollup stores the sum of the [quarters](super::quarters) that it was built from, and is used
 //! only while they still have that sum. An execution that ends late, is retried or is pruned changes it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use escapement_boxed::boxed;
@@ -21,16 +22,18 @@ use serde::{Deserialize, Serialize};
 
 use super::aggregates::ExecutionAggregates;
 use super::core::Core;
+use super::execution::ExecutionRow;
 use super::handle::Projections;
 use super::listing::ExecutionQuery;
 use super::quarters::QUARTER;
 use super::rollup::{Rollup, RollupCollector};
 use crate::persistence::failure::Failure;
 use crate::persistence::keys::{self, first_at};
-use crate::ports::{Tree, Write};
+use crate::ports::{Storage, Tree, Write};
 
 /// The lengths of rollups, longest first. Each is a multiple of the next.
 const LEVELS: [Span; 4] = [Span::hours(24), Span::hours(4), Span::hours(1), QUARTER];
+const QUARTER_LEVEL: usize = LEVELS.len() - 1;
 /// A period with fewer executions has no rollup, because reading them is as cheap.
 const EXECUTIONS_MIN: u64 = 256;
 /// A tenant with fewer executions gets no rollups in the background, because no reader needs them.
@@ -82,10 +85,14 @@ impl Period {
     }
 
     fn key(&self, tenant: TenantId) -> Vec<u8> {
-        let mut key = cache_key(tenant, self.level as u8, self.from.0.max(0).unsigned_abs());
-        key.push(0);
-        key
+        rollup_key(tenant, self.level, self.from)
     }
+}
+
+fn rollup_key(tenant: TenantId, level: usize, from: Timestamp) -> Vec<u8> {
+    let mut key = cache_key(tenant, level as u8, from.0.max(0).unsigned_abs());
+    key.push(0);
+    key
 }
 
 fn cache_scope(tenant: TenantId) -> Vec<u8> {
@@ -160,9 +167,9 @@ fn plan(
 }
 
 /// Encodes a rollup's tasks. Each is encoded separately, so that a reader can skip those it does not select.
-fn chunks_of(built: &RollupCollector<'_>) -> Vec<Vec<u8>> {
-    let mut chunks = vec![Vec::new(); built.tasks.len().div_ceil(TASKS_PER_CHUNK)];
-    for (place, (task, rollup)) in built.tasks.iter().enumerate() {
+fn chunks_of(tasks: &BTreeMap<TaskId, Rollup>) -> Vec<Vec<u8>> {
+    let mut chunks = vec![Vec::new(); tasks.len().div_ceil(TASKS_PER_CHUNK)];
+    for (place, (task, rollup)) in tasks.iter().enumerate() {
         let bytes = codec::encode(rollup);
         let chunk = &mut chunks[place / TASKS_PER_CHUNK];
         chunk.extend_from_slice(&task.0.to_be_bytes());
@@ -187,6 +194,68 @@ fn rows_of(key: &[u8], header: &Header, chunks: &[Vec<u8>]) -> Vec<Write> {
     rows.map(|(key, value)| Write { tree: TREE, key, value: Some(value) }).collect()
 }
 
+/// The rows of a quarter's rollup, unless it is too small to have one.
+pub(super) fn rows_of_quarter(
+    tenant: TenantId,
+    from: Timestamp,
+    quarter: &ExecutionAggregates,
+    tasks: &BTreeMap<TaskId, Rollup>,
+) -> Vec<Write> {
+    if quarter.count() < EXECUTIONS_MIN {
+        return Vec::new();
+    }
+    let mut header = Header { quarters: quarter.clone(), total: Rollup::default(), has_tasks: true };
+    tasks.values().for_each(|task| header.total.join(task));
+    // A quarter only gains tasks, so this overwrites every chunk of an earlier rollup.
+    rows_of(&rollup_key(tenant, QUARTER_LEVEL, from), &header, &chunks_of(tasks))
+}
+
+/// Reads a rollup's header, unless it is missing or outdated.
+fn load_header(
+    storage: &dyn Storage,
+    key: &[u8],
+    quarters: &ExecutionAggregates,
+) -> Result<Option<Header>, Failure> {
+    // A header that cannot be decoded is from another release, and is replaced.
+    let header = storage.get(TREE, key)?.and_then(|bytes| decode::<Header>(&bytes).ok());
+    Ok(header.filter(|header| header.quarters == *quarters))
+}
+
+/// Reads the tasks of a quarter's rollup, if it is current and has at most `tasks_max`.
+pub(super) fn load_quarter(
+    storage: &dyn Storage,
+    tenant: TenantId,
+    from: Timestamp,
+    quarter: &ExecutionAggregates,
+    tasks_max: usize,
+) -> Result<Option<BTreeMap<TaskId, Rollup>>, Failure> {
+    let key = rollup_key(tenant, QUARTER_LEVEL, from);
+    if load_header(storage, &key, quarter)?.is_none() {
+        return Ok(None);
+    }
+
+    let mut found = RollupCollector::by_task(None);
+    let rows_max = 1 + tasks_max.div_ceil(TASKS_PER_CHUNK);
+    for (_, chunk) in storage.scan(TREE, &key, &keys::end_of(key.clone()), rows_max, false)?.iter().skip(1) {
+        // An unreadable cache must not stop the folding.
+        if collect_chunk(chunk, &mut found).is_err() {
+            return Ok(None);
+        }
+    }
+    let is_whole = found.total.metrics.count() == quarter.count();
+    Ok((is_whole && found.tasks.len() <= tasks_max).then_some(found.tasks))
+}
+
+fn collect_chunk(mut chunk: &[u8], collector: &mut RollupCollector<'_>) -> Result<(), Failure> {
+    while let Some((task, bytes, rest)) = first_task(chunk) {
+        if collector.selects(task) {
+            collector.join(task, &decode(bytes)?);
+        }
+        chunk = rest;
+    }
+    Ok(())
+}
+
 impl Projections {
     /// Adds a tenant's executions scheduled in `from..to` to a collector. Parts of quarters of an hour are
     /// read individually; missing and outdated rollups are built.
@@ -200,7 +269,20 @@ impl Projections {
         range: (Timestamp, Timestamp),
         collector: &mut RollupCollector<'_>,
     ) -> Result<(), Failure> {
-        self.collect_from_level(tenant, range, 0, collector).await
+        self.collect_from_level(tenant, self.widened(tenant, range)?, 0, collector).await
+    }
+
+    /// Extends a range to the end of its last quarter if that adds no execution, as when it includes the present.
+    fn widened(&self, tenant: TenantId, (from, to): Window) -> Result<Window, Failure> {
+        let is_empty = |from, to| {
+            let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(1) };
+            self.executions(tenant, &query).map(|page| page.items.is_empty())
+        };
+        let last = to.floor(QUARTER);
+        let end = last.plus(QUARTER);
+        // The rest of a pruned quarter only seems empty: its rollup still counts the executions.
+        let adds_none = from <= last && last < to && is_empty(to, end)? && !is_empty(last, to)?;
+        Ok((from, if adds_none { end } else { to }))
     }
 
     fn collect_from_level<'a>(
@@ -246,6 +328,19 @@ impl Projections {
         period: &Period,
         collector: &mut RollupCollector<'_>,
     ) -> Result<(), Failure> {
+        if period.level == QUARTER_LEVEL {
+            // It is copied, because a filter takes other locks.
+            let live = self.core().models.read().quarters.live.tasks((tenant, period.from)).cloned();
+            if let Some(tasks) = live {
+                for (task, rollup) in &tasks {
+                    if collector.selects(*task) {
+                        collector.join(*task, rollup);
+                    }
+                }
+                return Ok(());
+            }
+        }
+
         let (header, chunks) = match self.load_rollup(tenant, period, collector.needs_tasks())? {
             Some(stored) => stored,
             None => self.build_rollup(tenant, period).await?,
@@ -262,13 +357,7 @@ impl Projections {
             return Ok(());
         }
         for chunk in &chunks {
-            let mut rest = &chunk[..];
-            while let Some((task, bytes, after)) = first_task(rest) {
-                if collector.selects(task) {
-                    collector.join(task, &decode(bytes)?);
-                }
-                rest = after;
-            }
+            collect_chunk(chunk, collector)?;
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -285,9 +374,7 @@ impl Projections {
         let key = period.key(tenant);
         // Hold the lock, so that the header and the chunks are from the same build.
         let _cache = core.cache.lock();
-        // A header that cannot be decoded is from another release, and is replaced.
-        let header = core.storage.get(TREE, &key)?.and_then(|bytes| decode::<Header>(&bytes).ok());
-        let Some(header) = header.filter(|header| header.quarters == period.quarters) else {
+        let Some(header) = load_header(&*core.storage, &key, &period.quarters)? else {
             return Ok(None);
         };
         let mut chunks = Vec::new();
@@ -303,7 +390,7 @@ impl Projections {
         let (from, to) = period.window();
         let mut built = RollupCollector::by_task(None);
         self.collect_from_level(tenant, (from, to), period.level + 1, &mut built).await?;
-        let chunks = chunks_of(&built);
+        let chunks = chunks_of(&built.tasks);
         let header =
             Header { quarters: period.quarters.clone(), total: built.total, has_tasks: !built.overflowed };
         let core = self.core();
@@ -346,8 +433,8 @@ impl Projections {
         Ok(())
     }
 
-    /// Whether these tasks have more than `limit` stored executions scheduled in `from..to`. Reads at most
-    /// that many index entries.
+    /// Whether these tasks have more than `limit` executions scheduled in `from..to`, in memory or in the storage.
+    /// Reads at most that many index entries.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails.
@@ -358,7 +445,14 @@ impl Projections {
         (from, to): (Timestamp, Timestamp),
         mut limit: usize,
     ) -> Result<bool, Failure> {
-        for (task, status) in tasks.flat_map(|task| Status::ALL.map(|status| (task, status))) {
+        let tasks: BTreeSet<TaskId> = tasks.collect();
+        let is_selected = |row: &ExecutionRow| tasks.contains(&row.task) && !row.id.is_step();
+        let range = first_at(from)..first_at(to);
+        if self.core().models.read().executions.newest(tenant, range, is_selected, limit + 1).len() > limit {
+            return Ok(true);
+        }
+
+        for (task, status) in tasks.into_iter().flat_map(|task| Status::ALL.map(|status| (task, status))) {
             let key = |at| keys::with_execution(keys::task_status(tenant, task, status), first_at(at));
             let found =
                 self.core().storage.scan(Tree::TaskExecutions, &key(from), &key(to), limit + 1, false)?;
@@ -386,7 +480,7 @@ impl Projections {
             for _ in 0..length.0 / QUARTER.0 {
                 quarter.tasks.iter().for_each(|(task, rollup)| built.join(*task, rollup));
             }
-            let chunks = chunks_of(&built);
+            let chunks = chunks_of(&built.tasks);
             let header =
                 Header { quarters: built.total.metrics.clone(), total: built.total, has_tasks: true };
             for from in

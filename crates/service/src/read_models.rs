@@ -22,9 +22,10 @@ use futures::stream::BoxStream;
 
 pub use escapement_actors::projection::{
     AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, EventPage, ExecutionAggregates, ExecutionMetrics,
-    ExecutionPage, ExecutionQuery, ExecutionRow, LineStream, Mark, MarkedPage, MillisHistogram, Outcome,
-    OutputCursor, OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector,
-    Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
+    ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, LineStream, Mark, MarkedPage,
+    MillisHistogram, Outcome, OutputCursor, OutputLine, OutputPage, Percentiles, QUARTER, ROLLUP_TASKS_MAX,
+    Rollup, RollupCollector, Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX,
+    WorkflowRow,
 };
 
 /// Why this node cannot read history. Use another node.

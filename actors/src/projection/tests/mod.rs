@@ -11,6 +11,7 @@ mod listing;
 mod output;
 mod pruning;
 mod replaying;
+mod rollups;
 mod tampering;
 mod workflows;
 mod world;

@@ -36,7 +36,7 @@ pub(crate) fn existing_tasks<'f>(
 }
 
 impl ReportService<'_> {
-    /// Sums rollups for a query whose range and steps are whole quarters of an hour. `chosen` are the tasks
+    /// Sums rollups for a query whose steps are whole quarters of an hour. `chosen` are the tasks
     /// that it selects, if they are known.
     pub(super) async fn sum_rollups(
         self,
@@ -65,7 +65,11 @@ impl ReportService<'_> {
             RollupCollector::totals(predicate())
         };
         models.collect(tenant, range, &mut whole).await?;
-        if is_of_all && lists_tasks && whole.overflowed {
+        if is_of_all
+            && lists_tasks
+            && whole.overflowed
+            && let Some(query) = &query.by_quarters()
+        {
             let limit = query.tasks.unwrap_or(LISTED_TASKS_MAX);
             return self.add_up(caller, tenant, query, models.quarters(tenant, range)?, limit).await;
         }

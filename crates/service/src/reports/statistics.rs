@@ -16,8 +16,11 @@ use escapement_security::Permission;
 use super::ReportService;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 pub use crate::read_models::{ExecutionAggregates, Percentiles};
-use crate::read_models::{ExecutionMetrics, ExecutionQuery, QUARTER, RollupCollector, TimeWindow};
+use crate::read_models::{
+    ExecutionMetrics, ExecutionQuery, LIVE_ROLLUP_TASKS_MAX, QUARTER, RollupCollector, TimeWindow,
+};
 use crate::tasks::listing::TaskFilter;
 
 /// Maximum executions scanned individually for one response.
@@ -26,7 +29,7 @@ pub const EXECUTIONS_MAX: usize = 250_000;
 const COUNTED_MAX: u64 = 5_000;
 /// How many of the newest failures are searched for the tasks that failed most.
 const FAILURES_MAX: usize = 20_000;
-/// In a larger range, selected tasks with up to this many executions are still looked up individually.
+/// Among many tasks, selected ones with up to this many executions are still looked up individually.
 const LOOKED_UP_MAX: usize = 50_000;
 /// Maximum tasks with a label for which executions are looked up per task.
 const LABELLED_MAX: usize = 1_000;
@@ -112,7 +115,7 @@ impl<'q> Tally<'q> {
 
 impl StatisticsQuery {
     /// Widens the query to whole quarters of an hour; `None` if its step is not a multiple of that.
-    fn by_quarters(&self) -> Option<Self> {
+    pub(super) fn by_quarters(&self) -> Option<Self> {
         let is_whole = |span: Span| span.0.is_multiple_of(QUARTER.0);
         let from = self.from.floor(QUARTER);
         let to = self.to.plus(Span(QUARTER.0 - 1)).floor(QUARTER);
@@ -148,17 +151,21 @@ impl<'a> ReportService<'a> {
         let name = |task| self.workflow_service().task_name(caller.tenant(), task);
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Some(tally.close(name))) };
         let range = (query.from, query.to);
+        let _turn = self.take_turn(caller, LargeRead::Statistics).await;
+
+        let quarters = self.deps.read_models.quarters(tenant, range)?;
+        let count: u64 = quarters.iter().map(|(_, aggregates)| aggregates.count()).sum();
         if let Some(tasks) = self.few_tasks(caller, query).await? {
-            if let Some(query) = query.by_quarters()
-                && self.are_busy(tenant, &tasks, range)?
+            if let Some(widened) = query.by_quarters()
+                && self.are_busy(tenant, &tasks, range, count)?
             {
-                return self.sum_rollups(caller, tenant, &query, Some(&tasks)).await.map(Some);
+                let query = if count > EXECUTIONS_MAX as u64 { &widened } else { query };
+                return self.sum_rollups(caller, tenant, query, Some(&tasks)).await.map(Some);
             }
             self.look_up(tenant, &tasks, &mut tally).await?;
             return Ok(Some(tally.close(name)));
         }
-        let quarters = self.deps.read_models.quarters(tenant, range)?;
-        let count: u64 = quarters.iter().map(|(_, aggregates)| aggregates.count()).sum();
+
         if count > EXECUTIONS_MAX as u64
             && let Some(query) = query.by_quarters()
         {
@@ -172,6 +179,10 @@ impl<'a> ReportService<'a> {
         {
             return self.add_up(caller, tenant, &query, quarters, limit).await.map(Some);
         }
+        if count > COUNTED_MAX && self.has_few_tasks(tenant) && query.by_quarters().is_some() {
+            return self.sum_rollups(caller, tenant, query, None).await.map(Some);
+        }
+
         let is_within = |at: Timestamp| at >= query.from && at.plus(QUARTER) <= query.to;
         let certain =
             quarters.iter().filter(|(at, _)| is_within(*at)).map(|(_, aggregates)| aggregates.count());
@@ -205,7 +216,9 @@ impl<'a> ReportService<'a> {
             let reached =
                 tasks.iter().copied().filter(|task| self.access_service().reaches_task(caller, *task));
             let reached: BTreeSet<TaskId> = reached.collect();
-            if self.are_busy(tenant, &reached, (from, to))? {
+            let count =
+                self.deps.read_models.quarters(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
+            if self.are_busy(tenant, &reached, (from, to), count)? {
                 let mut collector = RollupCollector::by_task(Some(Box::new(|task| reached.contains(&task))));
                 self.deps.read_models.collect(tenant, (from, to), &mut collector).await?;
                 return Ok(collector
@@ -219,19 +232,26 @@ impl<'a> ReportService<'a> {
         Ok(tally.tasks)
     }
 
-    /// Whether these tasks have too many executions in a range to look each up.
+    /// Whether these tasks have too many executions to look each up, in a range in which the tenant has `count`.
     fn are_busy(
         self,
         tenant: TenantId,
         tasks: &BTreeSet<TaskId>,
         range: TimeWindow,
+        count: u64,
     ) -> Result<bool, ServiceError> {
-        let models = &self.deps.read_models;
-        let count: u64 = models.quarters(tenant, range)?.iter().map(|(_, quarter)| quarter.count()).sum();
-        if count <= EXECUTIONS_MAX as u64 {
-            return Ok(false);
-        }
-        Ok(models.has_more_executions(tenant, tasks, range, LOOKED_UP_MAX)?)
+        let limit = match count {
+            ..=COUNTED_MAX => return Ok(false),
+            _ if self.has_few_tasks(tenant) => COUNTED_MAX as usize,
+            _ if count > EXECUTIONS_MAX as u64 => LOOKED_UP_MAX,
+            _ => return Ok(false),
+        };
+        Ok(self.deps.read_models.has_more_executions(tenant, tasks, range, limit)?)
+    }
+
+    /// Whether the tenant's rollups are kept up to date. With more tasks, a reader may have to build them.
+    fn has_few_tasks(self, tenant: TenantId) -> bool {
+        self.deps.machine.read(|replica| replica.used(tenant).tasks) <= LIVE_ROLLUP_TASKS_MAX as u64
     }
 
     /// The tasks that a query selects, if they are few.
