@@ -7,6 +7,8 @@
 mod context;
 mod phases;
 mod queueing;
+#[cfg(test)]
+mod tests;
 mod tracer;
 
 use escapement_boxed::boxed;

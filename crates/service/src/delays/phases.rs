@@ -1,6 +1,7 @@
 //! The phases of one execution, from its events or, where those are not needed or not at hand, from its row.
 
 use escapement_domain::agent::AgentEvent;
+use escapement_domain::change::Subject;
 use escapement_domain::event::{Event, ReleaseCause};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -15,6 +16,7 @@ use super::tracer::Tracer;
 use crate::audit::events::first_position;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
+use crate::tasks::versions::SHORT_STREAM_MAX;
 
 /// The events of a task that are read at once.
 const PAGE: usize = 256;
@@ -108,6 +110,11 @@ impl Tracer<'_> {
         self.tasks.get(slot).filter(|task| (task.tenant, task.id) == (self.tenant, id))
     }
 
+    /// Whether its task has so many events that reading those of a whole wait must be avoided.
+    fn is_of_busy_task(&self, row: &ExecutionRow) -> bool {
+        self.task(row.task).is_some_and(|task| task.stream.length > SHORT_STREAM_MAX)
+    }
+
     /// Each phase with its start and its end, without gaps.
     pub(super) fn phases(
         &mut self,
@@ -124,15 +131,24 @@ impl Tracer<'_> {
             !row.status.is_final() && row.attempts.last().is_some_and(|last| last.finished_at.is_some());
         let is_lent = row.binding.as_ref().is_some_and(|binding| binding.lent.is_some());
         let needs_events = !is_lent && (may_be_held && has_waited || row.attempt > 1 || is_between_attempts);
+        // Unless it can be held, it was queued until its first attempt, while the whole backlog before it ran.
+        let queued_until = row.started_at.filter(|_| has_waited && !may_be_held && self.is_of_busy_task(row));
         let records = if needs_events {
-            self.events_of(row.task, from, end, &|event| event.execution() == Some(row.id))?
+            self.events_of(row.task, queued_until.unwrap_or(from), end, &|event| {
+                event.execution() == Some(row.id)
+            })?
         } else {
             None
         };
         let records = records.filter(|records| {
-            records.first().is_some_and(|it| matches!(it.event, Event::TaskScheduled { .. }))
+            records.first().is_some_and(|it| {
+                matches!(it.event, Event::TaskScheduled { .. }) || Some(it.header.at) == queued_until
+            })
         });
         let mut starts = records.map_or_else(|| from_row(row, from), |records| from_events(&records));
+        if queued_until.is_some() {
+            starts.insert(0, (from, Phase::Queued));
+        }
         let worker_end = row
             .attempts
             .last()
@@ -160,6 +176,22 @@ impl Tracer<'_> {
         if fired_at.since(row.scheduled_at) < DELAY_MIN {
             return Ok(false);
         }
+
+        // A run without a number is older than the index of changes.
+        if row.number.is_some() && self.is_of_busy_task(row) {
+            let before = self.service.deps.read_models.before(self.tenant, fired_at.plus(Span(1)))? + 1;
+            let latest = self.service.change_service().latest_change_of(
+                self.tenant,
+                Subject::Task(row.task),
+                before,
+                |event| matches!(event, Event::TaskPaused { .. } | Event::TaskResumed { .. }),
+            )?;
+            // The index lacks the end of a pause that has expired.
+            if latest.as_ref().is_none_or(|it| matches!(it.event, Event::TaskResumed { .. })) {
+                return Ok(latest.is_some_and(|resumed| resumed.header.at >= row.scheduled_at));
+            }
+        }
+
         let resumed = self.events_of(row.task, row.scheduled_at, fired_at, &|event| {
             matches!(event, Event::TaskResumed { .. })
         })?;

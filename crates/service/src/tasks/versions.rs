@@ -1,8 +1,10 @@
 //! The version history of a task's definition, read from its events.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::change::Subject;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
@@ -16,11 +18,14 @@ use super::redaction::conceal;
 use crate::audit::events::first_position;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::ExecutionQuery;
-use crate::read_models::StreamPage;
+use crate::read_models::{ExecutionQuery, Mark, StreamPage};
 
 /// Events read per batch while searching for one that has a version.
 const SCAN_BATCH: usize = 32;
+/// A task with up to this many events is searched without the index of changes.
+pub(crate) const SHORT_STREAM_MAX: u64 = 1_024;
+/// The latest changes of a task among which a version is looked up.
+const INDEXED_CHANGES_MAX: usize = 256;
 
 /// One version of a definition.
 #[derive(Clone, Debug)]
@@ -85,10 +90,39 @@ impl<'a> TaskService<'a> {
         head: Option<Stream>,
         version: u32,
     ) -> Result<Option<DefinitionVersion>, ServiceError> {
+        // The search below reads on until an event states its version, which none does while a backlog drains.
+        if version > 1
+            && head.is_none_or(|head| head.length > SHORT_STREAM_MAX)
+            && let Some(update) = self.indexed_update(tenant, id, version)?
+        {
+            return read(&update);
+        }
+
         let stream = |after, limit| Ok(self.deps.read_models.stream(tenant, id, head, after, limit)?);
         let position = first_position(|before| has_begun(version, before, stream))?;
         let found = stream(position, 1)?.records.first().map(read).transpose()?.flatten();
         Ok(found.filter(|found| found.version == version))
+    }
+
+    /// The event of a version, if it is recent and the index of changes has it.
+    fn indexed_update(
+        self,
+        tenant: TenantId,
+        id: TaskId,
+        wanted: u32,
+    ) -> Result<Option<Record>, ServiceError> {
+        let mut found = None;
+        let mut examined = 0;
+        let mark = Mark::ChangeOf(Subject::Task(id));
+        self.change_service().each_marked(tenant, &mark, 0..u64::MAX, true, &mut |record| {
+            examined += 1;
+            if matches!(record.event, Event::TaskUpdated { version, .. } if version == wanted) {
+                found = Some(record);
+            }
+            let is_done = found.is_some() || examined == INDEXED_CHANGES_MAX;
+            Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(found)
     }
 }
 
