@@ -46,6 +46,10 @@ pub trait Clock: Send + Sync + 'static {
     fn sleep_until(&self, instant: Timestamp) -> BoxFuture<'static, ()> {
         Box::pin(tokio::time::sleep(instant.since(self.now()).into()))
     }
+    /// By how much a leader shortens the deduplication windows. Only an endurance test has more than 1.
+    fn window_divisor(&self) -> std::num::NonZeroU64 {
+        std::num::NonZeroU64::MIN
+    }
 }
 
 /// Random numbers.

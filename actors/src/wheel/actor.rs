@@ -148,6 +148,7 @@ impl WheelActor {
             timetables: Timetables::default(),
             upkeep: self.dependencies.machine.read(|replica| {
                 Upkeep::new(replica, filled.pauses, filled.expiries, self.dependencies.clock.monotonic())
+                    .with_window_divisor(self.dependencies.clock.window_divisor())
             }),
             taken: VecDeque::new(),
             catching_up: VecDeque::new(),

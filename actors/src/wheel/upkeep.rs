@@ -3,6 +3,7 @@
 //!
 //! Does not contain: when to check, which the caller decides.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use escapement_domain::codec::Since;
@@ -15,7 +16,7 @@ use escapement_domain::monitor::MonitorRequest;
 use escapement_domain::notification::NotificationRequest;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::breakers::Breakers;
 use super::expiries::Expiries;
@@ -33,6 +34,7 @@ const CORRECTED_SINCE: u8 = 10;
 pub(super) struct Upkeep {
     /// When stored responses expire next, on the monotonic clock.
     window_at: Duration,
+    window_divisor: NonZeroU64,
     /// Whether the last proposal continued leftover work.
     continued: bool,
     breakers: Breakers,
@@ -50,6 +52,7 @@ impl Upkeep {
         let queues = UnattendedQueues::default();
         Self {
             window_at: monotonic + WINDOW_TICK.into(),
+            window_divisor: NonZeroU64::MIN,
             continued: false,
             breakers,
             incidents,
@@ -58,6 +61,13 @@ impl Upkeep {
             queues,
             waits: WaitNotes::new(monotonic),
         }
+    }
+
+    /// Divides the deduplication windows, and the interval at which they advance.
+    pub(super) fn with_window_divisor(mut self, divisor: NonZeroU64) -> Self {
+        self.window_at -= Duration::from_millis(WINDOW_TICK.0 - WINDOW_TICK.0 / divisor);
+        self.window_divisor = divisor;
+        self
     }
 
     /// Tracks the deadlines that the records of an entry announce, and arms their timers.
@@ -143,9 +153,9 @@ impl Upkeep {
             let expiry = (!slots.is_empty()).then_some(Request::ExpireTasks(slots, Since));
             return expiry.or_else(|| self.waits.due(replica, now, monotonic));
         }
-        self.window_at = monotonic + WINDOW_TICK.into();
-        let commands = now.minus(COMMAND_WINDOW);
-        let keys = now.minus(IDEMPOTENCY_WINDOW);
+        self.window_at = monotonic + Span(WINDOW_TICK.0 / self.window_divisor).into();
+        let commands = now.minus(Span(COMMAND_WINDOW.0 / self.window_divisor));
+        let keys = now.minus(Span(IDEMPOTENCY_WINDOW.0 / self.window_divisor));
         // The state expires nothing until it has seen enough of these ticks.
         (!replica.window().is_empty()).then_some(Request::AdvanceWindow { commands, keys })
     }

@@ -1,6 +1,7 @@
 //! Adapters for the operating system's clock and entropy. No other code reads them.
 
 use std::io;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use escapement_actors::ports::{Clock, Entropy};
@@ -15,6 +16,10 @@ use tokio::net::unix::pipe::Receiver;
 /// The shortest wait that uses a timerfd. Instants that are closer together are batched by tokio's coarser
 /// timers, and share a log entry.
 const EXACT_MIN: Duration = Duration::from_millis(3);
+/// Shortens the deduplication windows. libfaketime cannot, because the monotonic clock is read without the C library.
+const WINDOW_DIVISOR_VARIABLE: &str = "ESCAPEMENT_TEST_WINDOW_DIVISOR";
+/// With more, commands could expire on their way to the leader.
+const WINDOW_DIVISOR_MAX: u64 = 60;
 
 /// The operating system's clocks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,6 +62,18 @@ impl Clock for SystemClock {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
         let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
         Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
+    }
+
+    fn window_divisor(&self) -> NonZeroU64 {
+        let Ok(text) = std::env::var(WINDOW_DIVISOR_VARIABLE) else { return NonZeroU64::MIN };
+        let divisor = text.parse::<NonZeroU64>().ok().filter(|it| it.get() <= WINDOW_DIVISOR_MAX);
+        match divisor {
+            Some(_) => tracing::warn!("{WINDOW_DIVISOR_VARIABLE} is set: idempotency keys expire early"),
+            None => {
+                tracing::warn!("{WINDOW_DIVISOR_VARIABLE} is ignored: it must be 1 to {WINDOW_DIVISOR_MAX}")
+            }
+        }
+        divisor.unwrap_or(NonZeroU64::MIN)
     }
 }
 
