@@ -42,7 +42,9 @@ class Server(NamedTuple):
     token: str
 
 
-def install(scratch: Path) -> None:
+def install(scratch: Path, npm: list[str], pip: list[str]) -> None:
+    """Installs the workers, the TypeScript SDK and these packages."""
+
     def run(*command: str | Path) -> str:
         return subprocess.run(command, cwd=scratch, check=True, stdout=subprocess.PIPE, text=True).stdout
 
@@ -50,9 +52,10 @@ def install(scratch: Path) -> None:
     shutil.copytree(ROOT / "benches" / "jobs", scratch, dirs_exist_ok=True)
     scratch.chmod(0o777)
     archive = run("npm", "pack", "--silent", "./sdk/typescript").split()[-1]
-    run("npm", "install", "--silent", "--prefix", ".", f"./{archive}", "bullmq@6", "ioredis", "graphile-worker")
-    run(sys.executable, "-m", "venv", "python")
-    run(scratch / "python/bin/pip", "install", "--quiet", "./sdk/python", "celery[redis]")
+    run("npm", "install", "--silent", "--prefix", ".", f"./{archive}", *npm)
+    if pip:
+        run(sys.executable, "-m", "venv", "python")
+        run(scratch / "python/bin/pip", "install", "--quiet", *pip)
 
 
 @contextmanager
@@ -133,7 +136,7 @@ def main() -> None:
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         scratch = Path(directory)
-        install(scratch)
+        install(scratch, ["bullmq@6", "ioredis", "graphile-worker"], ["./sdk/python", "celery[redis]"])
         for language, system, count in RUNS:
             if re.search(options.only, name := f"{language} {system} {count}"):
                 with server(system, options.binary, scratch) as running:
