@@ -34,6 +34,7 @@ mod deadlines;
 mod demo;
 mod destinations;
 mod dev;
+mod disk_full;
 mod drain;
 mod encryption;
 mod env_deny;

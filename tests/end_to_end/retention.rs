@@ -25,7 +25,7 @@ const PAYLOAD_BYTES: usize = 200_000;
 const REPLACEMENTS: u32 = 50;
 
 /// Pseudo-random printable characters, different for each seed.
-fn noise(seed: u32) -> String {
+pub(crate) fn noise(seed: u32) -> String {
     let mut state = u64::from(seed) + 1;
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

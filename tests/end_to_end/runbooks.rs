@@ -63,21 +63,6 @@ fn a_backup_is_restored() {
 }
 
 #[test]
-fn space_is_freed_on_a_full_disk() {
-    let mut cluster = Cluster::start(1);
-    cluster.any().create(&noop("nightly", &manual()));
-    let text = fs::read_to_string(cluster.configuration()).expect("readable");
-    // No disk has this much free space.
-    let full = text.replace("[storage]\n", &format!("[storage]\nreserve_bytes = {}\n", 1_u64 << 50));
-    fs::write(cluster.configuration(), full).expect("written");
-    cluster.terminate(1);
-    cluster.restart(1);
-    follow_runbook("operations/disk-full.md", "A disk fills up", &mut cluster, &[]);
-    fs::write(cluster.configuration(), text).expect("written");
-    follow_runbook("operations/disk-full.md", "Free disk space", &mut cluster, &[]);
-}
-
-#[test]
 fn waiting_failing_and_late_executions_are_diagnosed() {
     let settings = Settings { slots: Some(1), ..Settings::default() };
     let mut cluster = Cluster::start_with(1, settings);

@@ -120,7 +120,7 @@ fn corrupt_page_table(store: &Path) {
 
 /// Inserts a row with a bad checksum among the executions. The database still opens.
 fn corrupt_rows(store: &Path) {
-    let database = sled::Config::new().path(store).segment_size(2 << 20).open().expect("it opens");
+    let database = sled::Config::new().path(store).segment_size(256 << 10).open().expect("it opens");
     let rows = database.open_tree("executions").expect("the tree opens");
     rows.insert([0, 0, 0, 0, 0, 0, 0, 1, 0xff], b"\x01not what was written").expect("written");
     database.flush().expect("flushed");

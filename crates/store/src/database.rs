@@ -1,56 +1,63 @@
 //! The on-disk row store: a batch is written to the journal and the memtable, and many batches are later
-//! merged into leaves in sled.
+//! merged into leaves, which sled indexes.
 //!
 //! A merge proceeds in steps of many leaves. Until it completes, readers see the memtable layered over the
 //! leaves; after a crash it is redone from the journal. Invariant: a journal file is removed only after sled
 //! has synced all of its content and recorded that. Does not contain: threads, or failure handling.
 
-use std::collections::BTreeMap;
+mod reclaiming;
+
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, io};
 
 use escapement_actors::ports::{Cipher, Tree, Write};
 use escapement_security::DataKeys;
 use parking_lot::{Mutex, RwLock};
 
+use self::reclaiming::{Reclaiming, replacement_of};
+use super::index::Index;
 use super::journal::{self, Journal};
+use super::leaf_files::LeafFiles;
 use super::leaves::{Leaves, Row};
-use super::memtable::{Memtable, batch_of};
+use super::memtable::{Changes, Memtable, batch_of};
 use super::opening::StorageOptions;
-use super::run::{Change, merge};
-use super::syncer::SyncStep;
-use crate::durability::{sync_directories, sync_step};
+use super::run::merge;
 
-/// Segment size of a new database. sled keeps a few segments in memory; a page of leaves fits in a quarter of
-/// one, and so needs no file of its own.
-const SEGMENT_BYTES: usize = 2 << 20;
-/// How often sled's background thread reclaims space. It spends up to half of the interval on that while
-/// there is any to reclaim.
-const CLEANUP_INTERVAL_MS: u64 = 2_000;
 /// The minimum memtable size that triggers a merge.
 const MERGE_BYTES_MIN: usize = 2 << 20;
 /// The maximum memtable size that triggers a merge.
 const MERGE_BYTES_MAX: usize = 64 << 20;
 /// Memtable size up to which a due merge waits for a pause in the writes.
 const URGENT_BYTES: usize = 32 << 20;
-/// The sled key of the last merged journal generation.
-const MERGED: &str = "merged";
+/// This many pruned rows trigger a merge, because they free far more space than they take in the memtable.
+const MERGE_PRUNED_ROWS: usize = 1_000;
+/// A smaller journal is not merged early for lack of disk space.
+const JOURNAL_BYTES_MIN: usize = 256 << 10;
+/// A merge is urgent when the disk has room for only this many more journals.
+const URGENT_JOURNALS: u64 = 16;
+/// Writers wait for a merge when the disk has room for only this many more journals.
+const FULL_JOURNALS: u64 = 4;
 
 /// The journal, the memtables and sled. Locks are taken in field order.
 pub(crate) struct Database {
-    /// Held for a whole merge; syncs the leaves.
-    merging: Mutex<SyncStep>,
+    /// Held for a whole merge, and while space is reclaimed.
+    merging: Mutex<Reclaiming>,
     journal: Mutex<Journal>,
     /// Readers also hold it while they read the leaves.
     memtables: RwLock<Memtables>,
     /// The merge threshold: the bytes that the last merge rewrote. With scattered changes, more of them then
     /// share that cost.
     merge_at: AtomicUsize,
-    trees: BTreeMap<Tree, sled::Tree>,
+    /// Rows that batches without any new value have removed since the last merge.
+    pruned_rows: AtomicUsize,
+    is_closing: AtomicBool,
+    index: RwLock<Arc<Index>>,
+    files: LeafFiles,
+    cache_bytes: u64,
     keys: Option<DataKeys>,
     path: PathBuf,
-    sled: sled::Db,
 }
 
 #[derive(Clone, Default)]
@@ -60,12 +67,9 @@ struct Memtables {
     active: Memtable,
 }
 
-/// The segment size that a database was created with, which is required to open it.
-fn segment_bytes(path: &Path) -> Option<usize> {
-    let configuration = fs::read(path.join("conf")).ok()?;
-    String::from_utf8_lossy(&configuration)
-        .lines()
-        .find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok())
+/// The total length of the files in a directory. A file that is removed meanwhile counts as empty.
+fn directory_bytes(path: &Path) -> io::Result<u64> {
+    Ok(fs::read_dir(path)?.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum())
 }
 
 fn cipher_of(keys: Option<&DataKeys>) -> Option<&dyn Cipher> {
@@ -74,31 +78,29 @@ fn cipher_of(keys: Option<&DataKeys>) -> Option<&dyn Cipher> {
 
 impl Database {
     pub(crate) fn open(path: &Path, options: &StorageOptions) -> io::Result<Self> {
-        let sled = sled::Config::new()
-            .path(path)
-            .cache_capacity(options.cache_bytes)
-            .segment_size(segment_bytes(path).unwrap_or(SEGMENT_BYTES))
-            .flush_every_ms(Some(CLEANUP_INTERVAL_MS))
-            .open()?;
-        let trees = Tree::ALL.into_iter().map(|tree| Ok((tree, sled.open_tree(tree.name())?)));
-        let trees = trees.collect::<io::Result<_>>()?;
-        let mut sync = sync_step(&sled, path)?;
-        sync().and_then(|()| sync_directories(path))?;
-        let merged =
-            sled.get(MERGED)?.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes);
+        let index = Index::open(path, options.cache_bytes)?;
+        let unfinished = replacement_of(&path.canonicalize()?);
+        if unfinished.exists() {
+            fs::remove_dir_all(unfinished)?;
+        }
+
+        let merged = index.merged()?;
         let mut memtables = Memtables::default();
         let keys = options.keys.clone();
         let journal =
             Journal::open(path, merged, cipher_of(keys.as_ref()), |batch| memtables.active.add(batch))?;
         Ok(Self {
-            merging: Mutex::new(sync),
+            merging: Mutex::default(),
             journal: Mutex::new(journal),
             memtables: RwLock::new(memtables),
             merge_at: AtomicUsize::new(MERGE_BYTES_MIN),
-            trees,
+            pruned_rows: AtomicUsize::new(0),
+            is_closing: AtomicBool::new(false),
+            index: RwLock::new(Arc::new(index)),
+            files: LeafFiles::open(path)?,
+            cache_bytes: options.cache_bytes,
             keys,
             path: path.to_owned(),
-            sled,
         })
     }
 
@@ -106,13 +108,28 @@ impl Database {
         &self.path
     }
 
+    /// Interrupts the reclaiming of space, which can take long.
+    pub(crate) fn begin_closing(&self) {
+        self.is_closing.store(true, Ordering::Relaxed);
+    }
+
+    fn index(&self) -> Arc<Index> {
+        self.index.read().clone()
+    }
+
     pub(crate) fn leaves(&self, name: Tree) -> Leaves<'_> {
-        // `open` put every tree of `Tree::ALL` there.
-        Leaves { name, tree: &self.trees[&name], cipher: cipher_of(self.keys.as_ref()) }
+        let index = self.index.read();
+        let files = (!index.holds_leaves).then_some(&self.files);
+        Leaves { name, tree: index.tree(name).clone(), files, cipher: cipher_of(self.keys.as_ref()) }
     }
 
     pub(crate) fn bytes_on_disk(&self) -> io::Result<u64> {
-        Ok(self.sled.size_on_disk()? + self.journal.lock().bytes()?)
+        Ok(directory_bytes(&self.path)? + directory_bytes(&self.path.join("blobs"))?)
+    }
+
+    /// The free space of the disk, which counts as unlimited if it is unknown.
+    fn free_bytes(&self) -> u64 {
+        rustix::fs::statvfs(&self.path).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     pub(crate) fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
@@ -136,17 +153,21 @@ impl Database {
         self.leaves(tree).scan(range, limit, reverse, merge(frozen, active, reverse))
     }
 
-    /// Makes releases without a journal treat the database as damaged and rebuild it, since they would miss
-    /// the journal's content. They cannot read the first checkpoint once it is in a leaf. Call this before
-    /// the first write.
+    /// Makes earlier releases treat the database as damaged and rebuild it, since they would miss or misread
+    /// its content. Call this before the first write.
     pub(crate) fn shut_out_earlier_releases(&self) -> io::Result<()> {
-        let mut sync = self.merging.lock();
-        let Some(first) = self.leaves(Tree::Checkpoints).get(b"")? else { return Ok(()) };
-        self.change_leaves(Tree::Checkpoints, std::iter::once((&b""[..], Some(first.as_slice()))))?;
-        sync()
+        let mut reclaiming = self.merging.lock();
+        // Releases without a journal cannot read the first checkpoint once it is in a leaf.
+        if let Some(first) = self.leaves(Tree::Checkpoints).get(b"")? {
+            let change = (&b""[..], Some(first.as_slice()));
+            self.change_leaves(Tree::Checkpoints, Box::new(std::iter::once(change)), &mut reclaiming)?;
+        }
+        let index = self.index();
+        index.commit(index.merged()?)
     }
 
     pub(crate) fn write(&self, writes: Vec<Write>) -> io::Result<()> {
+        let pruned_rows = if writes.iter().all(|write| write.value.is_none()) { writes.len() } else { 0 };
         let batch = batch_of(&writes);
         drop(writes);
         let mut journal = self.journal.lock();
@@ -155,6 +176,7 @@ impl Database {
         let mut active = self.memtables.read().active.clone();
         active.add(batch);
         self.memtables.write().active = active;
+        self.pruned_rows.fetch_add(pruned_rows, Ordering::Relaxed);
         Ok(())
     }
 
@@ -163,29 +185,40 @@ impl Database {
         self.journal.lock().sync()
     }
 
+    fn active_bytes(&self) -> usize {
+        self.memtables.read().active.bytes()
+    }
+
     pub(crate) fn is_merge_due(&self) -> bool {
-        self.memtables.read().active.bytes() >= self.merge_at.load(Ordering::Relaxed)
+        self.active_bytes() >= self.merge_at.load(Ordering::Relaxed)
+            || self.pruned_rows.load(Ordering::Relaxed) >= MERGE_PRUNED_ROWS
     }
 
     pub(crate) fn is_merge_urgent(&self) -> bool {
-        self.memtables.read().active.bytes() >= self.merge_at.load(Ordering::Relaxed).max(URGENT_BYTES)
+        self.active_bytes() >= self.merge_at.load(Ordering::Relaxed).max(URGENT_BYTES)
+            || self.lacks_space_for(URGENT_JOURNALS)
     }
 
     /// Whether merges are so far behind that writers must wait for one.
     pub(crate) fn is_full(&self) -> bool {
-        self.memtables.read().active.bytes() >= 2 * MERGE_BYTES_MAX
+        self.active_bytes() >= 2 * MERGE_BYTES_MAX || self.lacks_space_for(FULL_JOURNALS)
+    }
+
+    /// Removals take space in the journal before they free any, and must not fill a nearly full disk.
+    fn lacks_space_for(&self, journals: u64) -> bool {
+        let bytes = self.active_bytes();
+        bytes >= JOURNAL_BYTES_MIN && bytes as u64 * journals > self.free_bytes()
     }
 
     /// Merges all writes into the leaves.
     pub(crate) fn merge(&self) -> io::Result<()> {
-        let mut sync = self.merging.lock();
+        let mut reclaiming = self.merging.lock();
         let Some((generation, frozen)) = self.freeze()? else { return Ok(()) };
         let mut rewritten = 0;
         for tree in Tree::ALL {
-            rewritten += self.change_leaves(tree, frozen.changes(tree, None, false))?;
+            rewritten += self.change_leaves(tree, frozen.changes(tree, None, false), &mut reclaiming)?;
         }
-        self.sled.insert(MERGED, &generation.to_be_bytes())?;
-        sync()?;
+        self.index().commit(generation)?;
         self.memtables.write().frozen = Memtable::default();
         self.merge_at.store(rewritten.clamp(MERGE_BYTES_MIN, MERGE_BYTES_MAX), Ordering::Relaxed);
         journal::remove_through(&self.path, generation)
@@ -201,26 +234,38 @@ impl Database {
             return Ok(None);
         }
         let generation = journal.rotate()?;
+        self.pruned_rows.store(0, Ordering::Relaxed);
         *self.memtables.write() = Memtables { frozen: active.clone(), active: frozen };
         Ok(Some((generation, active)))
     }
 
     /// Returns the bytes of the rewritten rows.
-    fn change_leaves<'c>(&self, tree: Tree, changes: impl Iterator<Item = Change<'c>>) -> io::Result<usize> {
-        let leaves = self.leaves(tree);
+    fn change_leaves(
+        &self,
+        tree: Tree,
+        changes: Changes<'_>,
+        reclaiming: &mut Reclaiming,
+    ) -> io::Result<usize> {
         let mut changes = changes.peekable();
         let mut rewritten = 0;
-        while let Some(step) = leaves.step(&mut changes)? {
+        while let Some(step) = self.leaves(tree).step(&mut changes)? {
             rewritten += step.rewritten;
-            let _readers_blocked = self.memtables.write();
-            leaves.apply(step)?;
+            reclaiming.released += step.released;
+            let readers_blocked = self.memtables.write();
+            self.leaves(tree).apply(step)?;
+            drop(readers_blocked);
+
+            // Scattered changes can rewrite more leaves than the disk has room for.
+            if !self.index().holds_leaves && self.is_reclaiming_urgent(reclaiming) {
+                self.reclaim_now(reclaiming)?;
+            }
         }
         Ok(rewritten)
     }
 
     pub(crate) fn clear(&self, tree: Tree) -> io::Result<()> {
         self.merge()?;
-        let mut sync = self.merging.lock();
+        let mut reclaiming = self.merging.lock();
         let tree = self.leaves(tree).tree;
         if tree.first()?.is_none() {
             return Ok(());
@@ -228,7 +273,8 @@ impl Database {
         let readers_blocked = self.memtables.write();
         tree.clear()?;
         drop(readers_blocked);
+        *reclaiming = Reclaiming::default();
         // Sync now, so that later journal writes cannot become durable before the clear.
-        sync()
+        self.index().sync()
     }
 }

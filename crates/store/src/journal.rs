@@ -17,7 +17,7 @@ use super::run::Run;
 use super::syncer::Poison;
 
 /// The file name prefix; the generation follows.
-const PREFIX: &str = "journal.";
+pub(crate) const PREFIX: &str = "journal.";
 /// Records are bound to a tree and a key. No row has these.
 const RECORD_BINDING: (Tree, &[u8]) = (Tree::Checkpoints, b"journal");
 
@@ -38,12 +38,12 @@ fn path_of(directory: &Path, generation: u64) -> PathBuf {
     directory.join(format!("{PREFIX}{generation}"))
 }
 
-/// The generations that have a file, oldest first.
-fn generations(directory: &Path) -> io::Result<Vec<u64>> {
+/// The numbers that follow a prefix in the names of files, ascending.
+pub(crate) fn numbered_files(directory: &Path, prefix: &str) -> io::Result<Vec<u64>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();
-        found.extend(name.to_str().and_then(|name| name.strip_prefix(PREFIX)?.parse::<u64>().ok()));
+        found.extend(name.to_str().and_then(|name| name.strip_prefix(prefix)?.parse::<u64>().ok()));
     }
     found.sort_unstable();
     Ok(found)
@@ -51,7 +51,7 @@ fn generations(directory: &Path) -> io::Result<Vec<u64>> {
 
 /// Removes the files up to a generation that is durable in the leaves.
 pub(crate) fn remove_through(directory: &Path, merged: u64) -> io::Result<()> {
-    let mut old = generations(directory)?.into_iter().filter(|generation| *generation <= merged);
+    let mut old = numbered_files(directory, PREFIX)?.into_iter().filter(|generation| *generation <= merged);
     old.try_for_each(|generation| fs::remove_file(path_of(directory, generation)))
 }
 
@@ -66,7 +66,7 @@ impl Journal {
         cipher: Option<&dyn Cipher>,
         mut take: impl FnMut(Batch),
     ) -> io::Result<Self> {
-        let mut found = generations(directory)?;
+        let mut found = numbered_files(directory, PREFIX)?;
         found.retain(|generation| *generation > merged);
         let newest = found.last().copied().unwrap_or(1);
         if newest != merged + found.len().max(1) as u64 {
@@ -125,11 +125,6 @@ impl Journal {
     fn guarded(&self, work: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
         self.poison.check()?;
         work(&self.file).inspect_err(|error| drop(self.poison.set("the journal", error)))
-    }
-
-    /// The length of the newest file.
-    pub(crate) fn bytes(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
     }
 
     /// Syncs the file and starts the next one. Returns the finished generation.

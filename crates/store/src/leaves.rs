@@ -1,5 +1,4 @@
-//! Leaves: consecutive rows packed into one sled value, because sled's cost per value hardly depends on its
-//! length.
+//! Leaves: consecutive rows that share one entry in sled, because sled's cost per entry is high.
 //!
 //! A leaf is stored under the key of its first row, and holds all rows up to the next leaf. A standalone row,
 //! as earlier versions wrote it, is a leaf of one row and grows like any other.
@@ -13,6 +12,7 @@ use std::ops::Bound;
 use bincode::config;
 use escapement_actors::ports::{Cipher, Tree};
 
+use super::leaf_files::{LeafFiles, Location};
 use super::record::{read_record, write_record};
 use super::run::{Change, Run, bytes_of, merge};
 
@@ -23,9 +23,8 @@ pub(crate) const LEAF: u8 = 12;
 pub(crate) const COMPRESSED: u8 = 15;
 /// LZ4 expands its input by at most this factor.
 const LZ4_RATIO_MAX: usize = 255;
-/// Bytes of rows per step. Readers wait and sled frees nothing while a step is written, but each step costs a
-/// write of sled's log.
-const STEP_BYTES: usize = 512 * 1024;
+/// Bytes of rows per step. Readers wait while a step is applied, but each step costs a sync.
+const STEP_BYTES: usize = 1024 * 1024;
 
 /// A key and its value.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
@@ -45,7 +44,9 @@ fn leaf_bytes(tree: Tree) -> usize {
 /// A tree of sled, and the rows in it.
 pub(crate) struct Leaves<'a> {
     pub(crate) name: Tree,
-    pub(crate) tree: &'a sled::Tree,
+    pub(crate) tree: sled::Tree,
+    /// `None` if the tree holds the leaves themselves.
+    pub(crate) files: Option<&'a LeafFiles>,
     pub(crate) cipher: Option<&'a dyn Cipher>,
 }
 
@@ -57,6 +58,8 @@ pub(crate) struct MergeStep {
     changed: usize,
     /// Bytes of the rows that were there before.
     pub(crate) rewritten: usize,
+    /// Bytes that their leaves take on disk.
+    pub(crate) released: u64,
 }
 
 impl Leaves<'_> {
@@ -112,6 +115,9 @@ impl Leaves<'_> {
                 break;
             }
         }
+        if let Some(files) = self.files.filter(|_| step.is_some()) {
+            files.sync()?;
+        }
         Ok(step)
     }
 
@@ -138,9 +144,17 @@ impl Leaves<'_> {
         let rows: Vec<_> =
             merge(before.iter(), taken.into_iter(), false).filter(|(_, value)| value.is_some()).collect();
         // In a batch, the later operation on a key wins.
-        leaf.into_iter().for_each(|(first, _)| step.batch.remove(first));
+        if let Some((first, value)) = leaf {
+            step.released += Location::decode(&value).map_or(value.len() as u64, |at| at.length.into());
+            step.batch.remove(first);
+        }
         for rows in split_into_leaves(&rows, leaf_bytes(self.name), is_appended) {
-            step.batch.insert(rows[0].0, self.encode_leaf(rows)?);
+            let leaf = self.encode_leaf(rows)?;
+            let value = match self.files {
+                Some(files) => files.append(&leaf)?,
+                None => leaf,
+            };
+            step.batch.insert(rows[0].0, value);
         }
         step.rewritten += before.as_bytes().len();
         Ok(())
@@ -157,7 +171,10 @@ impl Leaves<'_> {
     }
 
     fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Run> {
-        rows_of(self.cipher, self.name, first, stored)
+        match self.files.zip(Location::decode(stored)) {
+            Some((files, location)) => rows_of(self.cipher, self.name, first, &files.read(location)?),
+            None => rows_of(self.cipher, self.name, first, stored),
+        }
     }
 
     fn encode_leaf(&self, rows: &[Change<'_>]) -> io::Result<Vec<u8>> {
@@ -257,7 +274,7 @@ mod tests {
     fn with_tree(test: impl FnOnce(&sled::Tree, &Leaves<'_>)) {
         let database = sled::Config::new().temporary(true).open().expect("a database");
         let tree = database.open_tree(NAME.name()).expect("a tree");
-        test(&tree, &Leaves { name: NAME, tree: &tree, cipher: None });
+        test(&tree, &Leaves { name: NAME, tree: tree.clone(), files: None, cipher: None });
     }
 
     fn change(leaves: &Leaves<'_>, changes: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>) {

@@ -15,10 +15,12 @@ mod encryption;
 mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
+mod index;
 mod journal;
 #[doc(hidden)]
 pub mod key_command;
 mod key_copies;
+mod leaf_files;
 mod leaves;
 mod master_key;
 mod memory;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::quarantine;
 
 /// The marker file that declares the storage's content rebuildable.
-const DERIVED: &str = "derived";
+pub(crate) const DERIVED: &str = "derived";
 /// The file in a quarantined storage whose modification time records when it was moved there.
 const QUARANTINED_MARKER: &str = "put-aside";
 

@@ -98,7 +98,7 @@ pub async fn remove_residual_data(
 }
 
 /// Atomically swaps two directories.
-fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+pub(crate) fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
 }
 

@@ -71,7 +71,9 @@ impl SledStorage {
                 quarantine_storage(path)
                     .map_err(|source| OpenError::Failed { path: path.to_path_buf(), source })?;
                 tracing::error!(error = %source, "the read models are damaged: they were quarantined and are being rebuilt");
-                Ok(Self { renewed: Some(source.to_string()), ..Self::open(path, options)? })
+                let mut storage = Self::open(path, options)?;
+                storage.renewed = Some(source.to_string());
+                Ok(storage)
             }
             opened => opened,
         }
@@ -125,10 +127,13 @@ impl SledStorage {
         let merged = disk.clone();
         let syncer = Syncer::start(wrap(Box::new(move || synced.database.sync())), disk.poison.clone());
         let merger = Merger::start(move |cause| match cause {
+            // A program that only reads must leave the data usable by the release that wrote it.
+            _ if !merged.first_write.is_completed() => Ok(()),
             MergeTrigger::Woken if !merged.database.is_merge_urgent() => Ok(()),
             MergeTrigger::Quiet if !merged.database.is_merge_due() => Ok(()),
             MergeTrigger::Woken | MergeTrigger::Quiet | MergeTrigger::IntervalElapsed => {
-                merged.change("merge", Database::merge)
+                merged.change("merge", Database::merge)?;
+                merged.change("compaction", Database::reclaim)
             }
         });
         Ok(Self {
@@ -145,6 +150,12 @@ impl SledStorage {
     /// Any of the file system's.
     pub fn bytes_on_disk(&self) -> io::Result<u64> {
         self.disk.database.bytes_on_disk()
+    }
+}
+
+impl Drop for SledStorage {
+    fn drop(&mut self) {
+        self.disk.database.begin_closing();
     }
 }
 
@@ -166,7 +177,7 @@ impl Disk {
         self.change("write", |database| database.write(batch))?;
         if self.database.is_full() {
             self.change("merge", Database::merge)?;
-        } else if self.database.is_merge_due() {
+        } else if self.database.is_merge_due() || self.database.is_merge_urgent() {
             merger.wake();
         }
         Ok(())

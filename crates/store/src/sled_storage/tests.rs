@@ -84,10 +84,10 @@ fn a_flipped_byte_is_detected_and_reported() {
         .write(vec![put(Tree::TaskStreams, b"a", b"1"), put(Tree::TaskStreams, b"b", &[2; 5_000])])
         .expect("write");
     storage.disk.database.merge().expect("merged");
-    let tree = storage.disk.database.leaves(Tree::TaskStreams).tree;
-    let mut record = tree.get(b"b").expect("get").expect("it exists").to_vec();
-    record[5] ^= 1;
-    tree.insert(b"b", record).expect("insert");
+    let file = directory.path().join("leaves.1");
+    let mut leaves = fs::read(&file).expect("read");
+    *leaves.last_mut().expect("two leaves") ^= 1;
+    fs::write(&file, leaves).expect("write");
     let expected = "record in tree `task-streams` under key 0x62 does not match its checksum: the disk \
                     returned different data than was written";
     assert_eq!(storage.get(Tree::TaskStreams, b"b").expect_err("flipped").to_string(), expected);
@@ -98,6 +98,8 @@ fn a_flipped_byte_is_detected_and_reported() {
     storage.declare_derived().expect("declared");
     storage.get(Tree::TaskStreams, b"b").expect_err("flipped");
     assert_eq!(block_on(storage.damaged()), expected);
+    fs::remove_file(file).expect("removed");
+    assert!(is_damage(&storage.get(Tree::TaskStreams, b"a").expect_err("missing")));
 }
 
 #[test]
@@ -163,33 +165,49 @@ fn a_locked_storage_cannot_be_opened_twice() {
     assert!(matches!(error, OpenError::Held { .. }), "{error:?}");
 }
 
-/// Simulates retention: one row in a hundred is kept.
+/// Simulates retention, which keeps some rows of every file. The second storage begins as one of 0.3.0.
 #[test]
-#[ignore = "long"]
-fn removed_rows_free_their_disk_space() {
-    const ROWS: u32 = 8_000;
-    const MOST: u64 = 40 << 20;
-    let directory = tempfile::tempdir().expect("temporary directory");
-    let storage = open(directory.path());
-    let key = |round: u32, n: u32| [round.to_be_bytes(), n.to_be_bytes()].concat();
+fn removed_rows_free_their_disk_space_without_further_writes() {
+    const TREE: Tree = Tree::Executions;
     let mut random = StdRng::seed_from_u64(1);
-    for round in 0..6 {
-        for first in (0..ROWS).step_by(500) {
-            let rows = (first..first + 500)
-                .map(|n| put(Tree::Executions, &key(round, n), &random.random::<[u8; 1_000]>()));
-            storage.write(rows.collect()).expect("write");
+    let mut rows: Vec<_> = (0..6_000_u32).map(|n| (n.to_be_bytes().to_vec(), vec![0; 1_000])).collect();
+    rows.iter_mut().for_each(|(_, value)| random.fill(&mut value[..]));
+    let (kept, pruned): (Vec<_>, Vec<_>) = rows.iter().cloned().partition(|(key, _)| key[3] % 64 < 20);
+
+    for is_released in [false, true] {
+        let directory = tempfile::tempdir().expect("temporary directory");
+        let path = directory.path().join("store");
+        if is_released {
+            sled::Config::new().path(&path).segment_size(2 << 20).open().expect("created");
         }
-        storage.disk.database.merge().expect("merged");
-        let old = (0..ROWS).filter(|n| n % 100 != 0);
-        let gone = old.map(|n| Write { tree: Tree::Executions, key: key(round, n), value: None });
-        storage.write(gone.collect()).expect("remove");
-        storage.disk.database.merge().expect("merged");
-        let taken = || storage.bytes_on_disk().expect("size");
-        let is_freed = (0..600).any(|_| {
-            std::thread::sleep(std::time::Duration::from_millis(50));
-            taken() < MOST
-        });
-        assert!(is_freed, "round {round}: {} MiB for the rows of {ROWS} in all", taken() >> 20);
+        let storage = open(&path);
+        storage.declare_derived().expect("declared");
+        let database = &storage.disk.database;
+        database.write(rows.iter().map(|(key, value)| put(TREE, key, value)).collect()).expect("write");
+        database.merge().expect("merged");
+        assert_eq!(path.join("leaves.1").exists(), !is_released);
+
+        let removals = pruned.iter().map(|(key, _)| Write { tree: TREE, key: key.clone(), value: None });
+        storage.write(removals.collect()).expect("removed");
+        let has_kept_rows = |storage: &SledStorage| {
+            storage.scan(TREE, &[], &[0xff], usize::MAX, false).expect("scan") == kept
+        };
+        #[expect(clippy::disallowed_methods, reason = "a timeout for a real thread")]
+        let began = std::time::Instant::now();
+        while storage.bytes_on_disk().expect("size") > 3_000_000 {
+            assert!(has_kept_rows(&storage), "rows are readable while they move");
+            assert!(began.elapsed().as_secs() < 20, "{:?} bytes", storage.bytes_on_disk());
+        }
+
+        storage.write(vec![put(Tree::Output, b"merged", b"1")]).expect("write");
+        database.merge().expect("merged");
+        storage.write(vec![put(Tree::Output, b"in the journal", b"2")]).expect("write");
+        drop(storage);
+        let unfinished = directory.path().join("store.compacting");
+        fs::create_dir(&unfinished).expect("none was left");
+        let storage = open(&path);
+        assert!(has_kept_rows(&storage) && is_derived(&path) && !unfinished.exists());
+        assert_eq!(storage.scan(Tree::Output, b"", b"z", 9, false).expect("scan").len(), 2);
     }
 }
 
@@ -215,7 +233,8 @@ fn reads_match_a_map_wherever_rows_are_stored() {
                 }
                 storage.write(batch).expect("write");
                 if random.random_bool(0.1) {
-                    threads.spawn(|| storage.disk.database.merge().expect("merged"));
+                    let database = &storage.disk.database;
+                    threads.spawn(|| database.merge().and_then(|()| database.reclaim()).expect("merged"));
                 }
                 let mut ends = [key(&mut random), key(&mut random)];
                 ends.sort();

@@ -1,0 +1,127 @@
+//! The runbook for a full disk, on a small file system that is really full.
+
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::harness::cluster::{Cluster, Hosts, Settings};
+use crate::harness::definitions::{await_status, manual, noop, run, script, with};
+use crate::harness::notice::skip;
+use crate::harness::program::{prefixed, run_cli};
+use crate::harness::runbook::follow_runbook;
+use crate::harness::wait::until;
+use crate::retention::{finished_segments, noise};
+
+const RUNBOOK: &str = "operations/disk-full.md";
+/// The reserve is a tenth of this.
+const DISK_BYTES: u64 = 48 << 20;
+/// The space that is left on the full disk.
+const FREE_BYTES: u64 = 3 << 20;
+
+/// A tmpfs in the mount namespace of a process of its own, so that it outlives a node's restart.
+#[derive(Debug)]
+struct SmallDisk {
+    holder: Child,
+    mount_point: tempfile::TempDir,
+}
+
+impl SmallDisk {
+    fn mount() -> Option<Self> {
+        let mount_point = tempfile::tempdir().expect("a temporary directory");
+        let script = format!(
+            "mount -t tmpfs -o size={DISK_BYTES} data \"$0\" && mkdir \"$0/data\" && echo && exec cat"
+        );
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", &script]).arg(mount_point.path());
+        let holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
+        let mut disk = Self { holder, mount_point };
+        disk.holder.stdout.as_mut()?.read_exact(&mut [0]).ok()?;
+        Some(disk)
+    }
+
+    /// A path on it, as seen from outside the namespace.
+    fn path(&self, name: &str) -> PathBuf {
+        format!("/proc/{}/root{}/{name}", self.holder.id(), self.mount_point.path().display()).into()
+    }
+
+    fn bytes_in(&self, directory: &str) -> u64 {
+        let entries = fs::read_dir(self.path("data").join(directory)).expect("a directory");
+        entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum()
+    }
+
+    fn fill(&self) {
+        let space = rustix::fs::statvfs(self.path("")).expect("mounted");
+        let bytes = space.f_bavail * space.f_frsize - FREE_BYTES;
+        fs::write(self.path("ballast"), vec![1; bytes as usize]).expect("written");
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // Waiting closes its input, which ends it.
+        let _ = self.holder.wait();
+    }
+}
+
+impl Hosts for SmallDisk {
+    fn wrap_command(&self, node: u64, command: Command) -> Command {
+        let configuration =
+            command.get_args().skip_while(|argument| *argument != "--config").nth(1).expect("a file");
+        let data = Path::new(configuration).with_file_name(format!("data-{node}"));
+        if !data.is_symlink() {
+            std::os::unix::fs::symlink(self.mount_point.path().join("data"), data).expect("linked");
+        }
+        let holder = self.holder.id().to_string();
+        prefixed(&["nsenter", "--target", &holder, "--user", "--mount", "--preserve-credentials"], &command)
+    }
+}
+
+#[test]
+fn shorter_retention_frees_a_full_disk_and_work_resumes() {
+    let Some(disk) = SmallDisk::mount().map(Arc::new) else {
+        return skip("this machine does not allow mounting a tmpfs in a user namespace");
+    };
+    let mut cluster = Cluster::start_with(1, Settings { hosts: Some(disk.clone()), ..Settings::default() });
+    let api = cluster.any();
+    let nightly = api.create_id(&script("nightly", &manual(), "echo done"));
+    await_status(&api, &run(&api, &nightly), "succeeded");
+
+    let fields = json!({ "overlap": "allow", "parameters": { "text": { "type": "string" } } });
+    let jobs = format!("/api/scheduled-tasks/{}/runs", api.create_id(&with(noop("job", &manual()), fields)));
+    let mut started = 1;
+    // The newest event file always stays, so a second one must have begun.
+    while finished_segments(&disk.path("data")) == 0 || disk.bytes_in("events") < 11 << 20 {
+        let text = noise(started);
+        let runs: Vec<_> =
+            (0..64).map(|n| json!({ "parameters": { "text": text[n * 3_000..][..3_000] } })).collect();
+        api.post(&jobs, &json!({ "runs": runs })).expect(202);
+        started += 64;
+        until("the jobs have ended", || api.get("/api/executions/status")["counts"]["succeeded"] == started);
+    }
+    cluster.terminate(1);
+    let before = ["store", "events", "output"].map(|directory| (directory, disk.bytes_in(directory)));
+    disk.fill();
+    cluster.restart(1);
+    follow_runbook(RUNBOOK, "A disk fills up", &mut cluster, &[]);
+
+    let configuration = fs::read_to_string(cluster.configuration()).expect("readable");
+    let shorter = configuration
+        .replace("[execution]\n", "[execution]\nkeep_output = \"1s\"\nkeep_executions = \"1s\"\n")
+        .replace("[storage]\n", "[storage]\nkeep_events = \"1s\"\n");
+    fs::write(cluster.configuration(), shorter).expect("written");
+    follow_runbook(RUNBOOK, "Free disk space", &mut cluster, &[]);
+    for (directory, bytes) in before {
+        until(&format!("{directory} has shrunk to half of {bytes} bytes"), || {
+            disk.bytes_in(directory) < bytes / 2
+        });
+    }
+    until("the warning is gone", || {
+        let status = run_cli(&api, &["cluster", "status"], None);
+        !(status.out + &status.err).contains("is full")
+    });
+    follow_runbook(RUNBOOK, "Check that work resumes", &mut cluster, &[]);
+}
