@@ -37,9 +37,11 @@ impl Drop for PruneGuard {
     }
 }
 
-/// Leading files of a hash chain whose records have all expired.
+/// Consecutive files of a hash chain whose records have all expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExpiredFiles {
+    /// The sequence of the first record.
+    pub(crate) first: u64,
     /// The last of the records.
     pub(crate) last: ChainHead,
     /// The log entry that produced it.
@@ -63,26 +65,31 @@ impl EventLog {
         }
     }
 
-    /// Finds a tenant's files whose records all predate `instant`. The newest file is always kept.
+    /// Finds a tenant's files whose records all predate `instant`, in the smallest groups that can be pruned, oldest
+    /// first. The newest file is always kept.
     pub(crate) fn older_than(
         &self,
         tenant: TenantId,
         instant: Timestamp,
-    ) -> Result<Option<ExpiredFiles>, Failure> {
-        let mut old = None;
+    ) -> Result<Vec<ExpiredFiles>, Failure> {
+        let mut old = Vec::new();
+        let mut group_begin = None;
         let mut bytes = 0;
-        for (_, segment) in self.segments().into_iter().flat_map(|segments| segments.finished(tenant)) {
+        for (first, segment) in self.segments().into_iter().flat_map(|segments| segments.finished(tenant)) {
             let Some(record) = self.record(tenant, segment.last)?.filter(|record| record.header.at < instant)
             else {
                 break;
             };
             bytes += segment.length;
+            let first = *group_begin.get_or_insert(first);
             // Until the compaction snapshot covers a takeover, audits need all parts of the state that arrived.
             if matches!(record.event.shard_fact(), Some(ShardFact::StateReceived(_))) {
                 continue;
             }
             let last = ChainHead { sequence: segment.last, hash: record.hash };
-            old = Some(ExpiredFiles { last, log_index: record.header.log_index, bytes });
+            old.push(ExpiredFiles { first, last, log_index: record.header.log_index, bytes });
+            group_begin = None;
+            bytes = 0;
         }
         Ok(old)
     }

@@ -75,7 +75,7 @@ impl Projections {
         let this = self.clone();
         let output = self.output().clone();
         let is_gone = move |execution: ExecutionId, owner: Option<TenantId>| -> io::Result<bool> {
-            let known = this.execution(tenant, execution).map_err(|failure| failure.to_io())?;
+            let known = this.unresolved_execution(tenant, execution).map_err(|failure| failure.to_io())?;
             // If the execution was already removed, its owner is enough to decide.
             Ok(known.map_or(owner == Some(tenant), |row| row.log_index <= deletion.log_index))
         };

@@ -10,17 +10,20 @@
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::ExecutionMetrics;
+use super::parameters::reference_to;
 use super::rollup::{LongestExecution, queue_time};
 use super::timers;
 use crate::persistence::failure::Failure;
@@ -47,6 +50,10 @@ pub(super) struct Executions {
     tick: u64,
     /// The resumption of a run whose row was removed. The next record creates the row again.
     resumed: Option<WorkflowEvent>,
+    /// How many rows got a [copy of their parameters](Self::copy_parameters).
+    copies: u64,
+    /// How many of them are written.
+    written_copies: u64,
 }
 
 /// An execution whose first write was deferred.
@@ -59,7 +66,7 @@ struct Deferred {
     tick: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Entry {
     row: Arc<ExecutionRow>,
     /// The status in the storage, or `None` if it is not stored.
@@ -68,6 +75,15 @@ struct Entry {
     indexed: bool,
     /// Whether its first write is deferred.
     is_deferred: bool,
+    /// The record to which the stored row refers for its [parameters](super::parameters).
+    parameters_record: Option<NonZeroU64>,
+}
+
+impl Entry {
+    fn new(row: ExecutionRow, stored: Option<Status>) -> Self {
+        let parameters_record = row.parameters_record();
+        Self { row: Arc::new(row), stored, indexed: stored.is_some(), is_deferred: false, parameters_record }
+    }
 }
 
 /// Which changes a flush writes.
@@ -108,7 +124,10 @@ impl Transition {
 
 /// The executions written in a batch.
 #[derive(Debug)]
-pub(super) struct ExecutionsFlush(Vec<Arc<ExecutionRow>>);
+pub(super) struct ExecutionsFlush {
+    rows: Vec<Arc<ExecutionRow>>,
+    copies: u64,
+}
 
 impl Executions {
     /// Creates the model from executions that are not stored yet.
@@ -116,7 +135,7 @@ impl Executions {
         let mut executions = Self::default();
         for row in rows {
             executions.dirty.insert((row.tenant, row.id));
-            executions.put(Entry { row: Arc::new(row), stored: None, indexed: false, is_deferred: false });
+            executions.put(Entry::new(row, None));
         }
         executions
     }
@@ -154,7 +173,7 @@ impl Executions {
         let reopens = matches!(record.event, Event::TaskReopened { .. });
         if let Some(row) = created.take_if(|_| !reopens) {
             let transition = Transition::to(&row, None, None);
-            self.begin(row, record.header.sequence);
+            self.begin(row, record.header.sequence, reference_to(record));
             return Ok((!execution.is_step()).then_some(transition));
         }
         if let Some((row, resumed)) = created.as_mut().zip(self.resumed.take())
@@ -177,13 +196,16 @@ impl Executions {
                         }
                         return Ok(None);
                     };
-                    Entry { row: Arc::new(row), stored: status, indexed: true, is_deferred: false }
+                    Entry::new(row, status)
                 }
             }),
         };
         let entry = slot.get_mut();
-        // Retention may have removed a finished execution, or be about to.
-        entry.indexed &= !reopens;
+        if reopens {
+            // Retention may have removed a finished execution, or be about to.
+            entry.indexed = false;
+            entry.parameters_record = reference_to(record);
+        }
         let before = Some(ExecutionMetrics::of(&entry.row));
         let queue_time_before = queue_time(&entry.row);
         Arc::make_mut(&mut entry.row).evolve(record);
@@ -198,6 +220,43 @@ impl Executions {
         Ok((!execution.is_step()).then_some(transition))
     }
 
+    /// Gives the execution that refers to a record its own copy of the parameters, unless it ended before `cutoff`.
+    /// Returns whether it did.
+    pub(super) fn copy_parameters(
+        &mut self,
+        record: &Record,
+        parameters: &Sealed,
+        cutoff: Timestamp,
+        storage: &dyn Storage,
+    ) -> Result<bool, Failure> {
+        let Some(execution) = record.event.execution() else { return Ok(false) };
+        let key = (record.header.tenant, execution);
+        let mut entry = match self.open.get(&key).or_else(|| self.ended.get(&key)) {
+            Some(entry) => entry.clone(),
+            None => {
+                let Some(row) = load(storage, key)? else { return Ok(false) };
+                let status = row.status;
+                Entry::new(row, Some(status))
+            }
+        };
+        if entry.parameters_record != reference_to(record)
+            || entry.row.finished_at.is_some_and(|at| at < cutoff)
+        {
+            return Ok(false);
+        }
+
+        Arc::make_mut(&mut entry.row).set_parameters(parameters.clone());
+        entry.parameters_record = None;
+        self.put(entry);
+        self.dirty.insert(key);
+        self.copies += 1;
+        Ok(true)
+    }
+
+    pub(super) fn has_unwritten_copies(&self) -> bool {
+        self.written_copies < self.copies
+    }
+
     /// Forgets the executions of a tenant.
     pub(super) fn forget(&mut self, tenant: TenantId) {
         self.open.retain(|(owner, _), _| *owner != tenant);
@@ -208,15 +267,14 @@ impl Executions {
         self.timers.retain(|key| !key.starts_with(&scope));
     }
 
-    fn begin(&mut self, row: ExecutionRow, sequence: u64) {
+    fn begin(&mut self, row: ExecutionRow, sequence: u64, parameters_record: Option<NonZeroU64>) {
         let key = (row.tenant, row.id);
         if row.status.is_final() {
             self.dirty.insert(key);
         }
         let deferred = Deferred { id: row.id, sequence, tick: self.tick };
         self.deferred.entry(row.tenant).or_default().push_back(deferred);
-        let row = Arc::new(row);
-        self.put(Entry { row, stored: None, indexed: false, is_deferred: true });
+        self.put(Entry { is_deferred: true, parameters_record, ..Entry::new(row, None) });
     }
 
     /// After a crash, restores an execution that the record `sequence` or a later one created.
@@ -224,10 +282,11 @@ impl Executions {
         &mut self,
         row: ExecutionRow,
         sequence: u64,
+        parameters_record: Option<NonZeroU64>,
         storage: &dyn Storage,
     ) -> Result<(), Failure> {
         if load(storage, (row.tenant, row.id))?.is_none() {
-            self.begin(row, sequence);
+            self.begin(row, sequence, parameters_record);
         }
         Ok(())
     }
@@ -239,7 +298,7 @@ impl Executions {
         let key = (record.header.tenant, execution);
         if matches!(record.event, Event::TaskScheduled { .. }) {
             if let Some(row) = ExecutionRow::created_by(record) {
-                self.defer_unless_stored(row, record.header.sequence, storage)?;
+                self.defer_unless_stored(row, record.header.sequence, reference_to(record), storage)?;
             }
         } else if !matches!(record.event, Event::TaskResultRefused { .. } | Event::Deadline(_))
             && let Some(entry) = self.open.get_mut(&key)
@@ -299,12 +358,13 @@ impl Executions {
             entry.is_deferred = false;
             flushing.push(row);
         }
-        ExecutionsFlush(flushing)
+        ExecutionsFlush { rows: flushing, copies: self.copies }
     }
 
     /// Evicts finished executions that were written.
     pub(super) fn flushed(&mut self, flush: &ExecutionsFlush) {
-        for written in &flush.0 {
+        self.written_copies = flush.copies;
+        for written in &flush.rows {
             if let Some(key) = timers::index_key(written) {
                 self.timers.remove(&key);
             }
@@ -397,7 +457,10 @@ fn run_index_key(row: &ExecutionRow) -> Option<(Tree, Vec<u8>)> {
 
 fn write_row(row: &ExecutionRow, entry: &Entry, batch: &mut Vec<Write>) {
     let mut put = |(tree, key), value| batch.push(Write { tree, key, value });
-    put((Tree::Executions, keys::execution(row.tenant, row.id)), Some(row.encode()));
+    put(
+        (Tree::Executions, keys::execution(row.tenant, row.id)),
+        Some(row.encode_referring_to(entry.parameters_record)),
+    );
     if !entry.indexed {
         run_index_key(row).into_iter().for_each(|place| put(place, Some(Vec::new())));
     }

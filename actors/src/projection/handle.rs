@@ -22,7 +22,7 @@ use super::listing::{ExecutionPage, ExecutionQuery, list};
 use super::pipeline::{Pipeline, Runner};
 use super::statistics::Statistics;
 use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_last, walk_back};
-use super::{rollup_cache, summaries};
+use super::{parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
 use crate::machine::Machine;
 use crate::output::CapturedOutput;
@@ -298,6 +298,16 @@ impl Projections {
         tenant: TenantId,
         execution: ExecutionId,
     ) -> Result<Option<Arc<ExecutionRow>>, Failure> {
+        let Some(mut row) = self.unresolved_execution(tenant, execution)? else { return Ok(None) };
+        Ok(parameters::resolve(&self.0.log, &mut row)?.then_some(row))
+    }
+
+    /// One execution, which may have a reference in place of its [parameters].
+    pub(super) fn unresolved_execution(
+        &self,
+        tenant: TenantId,
+        execution: ExecutionId,
+    ) -> Result<Option<Arc<ExecutionRow>>, Failure> {
         if let Some(row) = self.0.models.read().executions.get(tenant, execution) {
             return Ok(Some(row));
         }
@@ -309,7 +319,16 @@ impl Projections {
     /// # Errors
     /// As [`Projections::execution`].
     pub fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, Failure> {
-        list(&self.0.models, &*self.0.storage, tenant, query)
+        let mut page = list(&self.0.models, &*self.0.storage, tenant, query)?;
+        for mut row in std::mem::take(&mut page.items) {
+            match parameters::resolve(&self.0.log, &mut row) {
+                Ok(false) => {}
+                // A run is retried from its list. Other lists are still useful while an event file is unreadable.
+                Err(failure) if query.run.is_some() => return Err(failure),
+                Ok(true) | Err(_) => page.items.push(row),
+            }
+        }
+        Ok(page)
     }
 
     /// Visits the summary and scheduled time of each execution of the given tasks scheduled in `from..to`.

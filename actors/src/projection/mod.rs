@@ -4,7 +4,8 @@
 //! immediately folds it into the in-memory models. Periodically it writes and syncs the new records, then
 //! writes rows and checkpoints in one batch. Readers on any thread check memory first and then the disk.
 //!
-//! Invariants: a read model is a function of the event log, and a rebuild is identical byte for byte; nothing
+//! Invariants: a read model is a function of the event log, and a rebuild is identical byte for byte until
+//! events are pruned or archived; nothing
 //! is folded that is not in the log, or written before the log has it durably; a record that differs from the
 //! stored one stops the node. Does not contain: current tasks and scheduling decisions, which belong to the
 //! replicated state; HTTP; any clock except the flush ticks.
@@ -27,6 +28,7 @@ mod listing;
 mod live_rollups;
 mod marks;
 mod models;
+mod parameters;
 mod pipeline;
 mod pruning;
 mod quarters;

@@ -207,7 +207,7 @@ impl Models {
                 && base.header().chain(tenant).1.sequence <= folded.sequence
             {
                 for row in open_in(&base)?.into_iter().filter(|row| row.tenant == tenant) {
-                    self.executions.defer_unless_stored(Arc::unwrap_or_clone(row), since, storage)?;
+                    self.executions.defer_unless_stored(Arc::unwrap_or_clone(row), since, None, storage)?;
                 }
                 since = base.header().chain(tenant).1.sequence + 1;
             }

@@ -2,19 +2,25 @@
 //! snapshot.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::timestamp::Timestamp;
-use parking_lot::Mutex;
 
 use super::base::Base;
 use super::core::Core;
 use super::handle::Projections;
+use super::parameters;
+use super::repair::blocking;
 use crate::event_log::ExpiredFiles;
 use crate::persistence::failure::Failure;
+
+/// Bytes of parameters after which a round of pruning ends, unless the compaction snapshot is larger. Their copies
+/// take memory and disk space before the round frees any.
+const ROUND_COPIED_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
+/// A round also ends after this many times as many bytes of events, which bounds the work that a failure wastes.
+const ROUND_EVENTS_FACTOR: u64 = 128;
 
 /// The result of pruning old events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,38 +61,87 @@ impl Projections {
     /// incomplete, while the log is [held](crate::event_log::EventLog::hold), or if it would free less space
     /// than the compaction snapshot needs.
     ///
+    /// Executions that ended before the cutoff may disappear with their events, unless their task has its own
+    /// `keep_executions`.
+    ///
     /// This rereads the events, which takes time and memory for a second copy of the state.
     ///
     /// # Errors
     /// [`Failure`] if events cannot be read, or files cannot be written or removed.
     #[boxed]
     pub async fn prune_events(&self, before: BTreeMap<TenantId, Timestamp>) -> Result<PrunedEvents, Failure> {
-        let outcome = Arc::new(Mutex::new(Ok(PrunedEvents::default())));
-        let core = self.core().clone();
-        let slot = outcome.clone();
-        let job = move || {
-            *slot.lock() = prune_events(&core, &before);
-            Ok(())
-        };
-        self.core().files.behind(Box::new(job)).await.map_err(Failure::Files)?;
-        std::mem::replace(&mut *outcome.lock(), Ok(PrunedEvents::default()))
+        let mut all = PrunedEvents::default();
+        let mut before = before;
+        loop {
+            let cutoffs = before.clone();
+            let Round { old, is_last } = self.behind(move |core| prepare_round(core, &cutoffs)).await?;
+            if old.is_empty() {
+                return Ok(all);
+            }
+            parameters::copies_synced(self.core()).await?;
+
+            let pruned = self.behind(move |core| prune_events(core, &old)).await?;
+            all.archived += pruned.archived;
+            all.removed += pruned.removed;
+            if is_last || pruned == PrunedEvents::default() {
+                return Ok(all);
+            }
+            // A legal hold or a move may have begun during the round.
+            self.core().machine.read(|state| {
+                before.retain(|tenant, _| !state.legal_holds().has_any(*tenant) && !state.is_moving(*tenant));
+            });
+        }
+    }
+
+    async fn behind<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Core) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        blocking(self.core(), |core| Ok(work(core))).await.map_err(Failure::Files)?
     }
 }
 
-fn prune_events(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<PrunedEvents, Failure> {
+/// The files that are pruned together.
+struct Round {
+    old: BTreeMap<TenantId, ExpiredFiles>,
+    is_last: bool,
+}
+
+/// Selects expired files, and makes the rows independent of them.
+fn prepare_round(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<Round, Failure> {
+    let mut old = BTreeMap::<TenantId, ExpiredFiles>::new();
+    if !*core.complete.borrow() {
+        return Ok(Round { old, is_last: true });
+    }
+
+    let mut budget = ROUND_COPIED_BYTES.max(core.log.base().map_or(0, |base| base.bytes()));
+    for (tenant, instant) in before {
+        for files in core.log.older_than(*tenant, *instant)? {
+            if budget == 0 {
+                return Ok(Round { old, is_last: false });
+            }
+            let copied =
+                parameters::copy_into_rows(core, *tenant, (files.first, files.last.sequence), *instant)?;
+            budget = budget.saturating_sub(copied + files.bytes / ROUND_EVENTS_FACTOR);
+            let extend = |all: &mut ExpiredFiles| {
+                *all = ExpiredFiles { first: all.first, bytes: all.bytes + files.bytes, ..files }
+            };
+            old.entry(*tenant).and_modify(extend).or_insert(files);
+        }
+    }
+    Ok(Round { old, is_last: true })
+}
+
+fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<PrunedEvents, Failure> {
     let log = &core.log;
     let mut prune_events = PrunedEvents::default();
-    let mut old = BTreeMap::<TenantId, ExpiredFiles>::new();
-    for (tenant, instant) in before {
-        old.extend(log.older_than(*tenant, *instant)?.map(|old| (*tenant, old)));
-    }
     let bytes = old.values().map(|old| old.bytes).sum();
     let Some(through) = old.values().map(|old| old.log_index).max() else { return Ok(prune_events) };
     if !*core.complete.borrow() {
         return Ok(prune_events);
     }
     let mut is_archived = true;
-    for (tenant, old) in &old {
+    for (tenant, old) in old {
         is_archived &= log.archive(*tenant, old.last.sequence)?;
     }
     if is_archived {

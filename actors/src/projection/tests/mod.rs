@@ -9,6 +9,7 @@ mod files;
 mod folding;
 mod listing;
 mod output;
+mod parameters;
 mod pruning;
 mod replaying;
 mod rollups;

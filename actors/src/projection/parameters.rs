@@ -1,0 +1,129 @@
+//! Stores the parameters of an execution once: its stored row refers to the record that has them.
+//!
+//! A reference is an envelope with a scheme of its own, and is resolved when a row is handed out. Before events
+//! are pruned or archived, the rows that outlive them get their own copy of the parameters.
+//!
+//! Invariant: a compaction snapshot contains no reference, because its rows never pass through the storage.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use escapement_domain::event::Event;
+use escapement_domain::identifier::TenantId;
+use escapement_domain::record::Record;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timestamp::Timestamp;
+
+use super::core::Core;
+use super::execution::ExecutionRow;
+use crate::event_log::EventLog;
+use crate::persistence::failure::Failure;
+
+/// The scheme of an envelope that holds the sequence of a record.
+const REFERENCE: u8 = u8::MAX;
+/// Shorter parameters stay in the row, because a reference would save too little for a second read.
+const REFERRED_BYTES_MIN: usize = 32;
+/// How often to check whether copied parameters were written.
+const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The parameters that a record gives its execution, if they are worth a reference.
+fn parameters_in(record: &Record) -> Option<&Sealed> {
+    let (Event::TaskScheduled { binding, .. }
+    | Event::TaskSkipped { binding, .. }
+    | Event::TaskReopened { binding, .. }) = &record.event
+    else {
+        return None;
+    };
+    binding.as_ref()?.parameters.as_ref().filter(|parameters| parameters.size() >= REFERRED_BYTES_MIN)
+}
+
+/// The sequence of a record, if the row that it creates or reopens refers to it.
+pub(super) fn reference_to(record: &Record) -> Option<NonZeroU64> {
+    parameters_in(record).and(NonZeroU64::new(record.header.sequence))
+}
+
+impl ExecutionRow {
+    /// The record that has its parameters, if it does not have them itself.
+    pub(super) fn parameters_record(&self) -> Option<NonZeroU64> {
+        let (REFERENCE, _, sequence) = self.binding.as_ref()?.parameters.as_ref()?.ciphertext()? else {
+            return None;
+        };
+        NonZeroU64::new(u64::from_be_bytes(sequence.try_into().ok()?))
+    }
+
+    pub(super) fn set_parameters(&mut self, parameters: Sealed) {
+        if let Some(binding) = &mut self.binding {
+            Arc::make_mut(binding).parameters = Some(parameters);
+        }
+    }
+
+    /// Encodes it for the storage, with a reference in place of its parameters if a record has them.
+    pub(super) fn encode_referring_to(&self, record: Option<NonZeroU64>) -> Vec<u8> {
+        let Some(sequence) = record else { return self.encode() };
+        let mut row = self.clone();
+        row.set_parameters(Sealed::encrypted(REFERENCE, 0, sequence.get().to_be_bytes().into()));
+        row.encode()
+    }
+}
+
+/// Replaces a row's reference by the parameters. Returns `false` if their record was pruned or erased: the row has
+/// then expired too, and only awaits its removal.
+pub(super) fn resolve(log: &EventLog, row: &mut Arc<ExecutionRow>) -> Result<bool, Failure> {
+    let Some(sequence) = row.parameters_record() else { return Ok(true) };
+    let record = log.record(row.tenant, sequence.get())?;
+    let Some(parameters) = record.as_ref().and_then(parameters_in) else { return Ok(false) };
+    Arc::make_mut(row).set_parameters(parameters.clone());
+    Ok(true)
+}
+
+/// Copies the parameters in a tenant's records `first..=last` into the rows that refer to them, and returns their
+/// bytes. A row that ended before `cutoff` expires with its events, unless its task has its own retention.
+pub(super) fn copy_into_rows(
+    core: &Core,
+    tenant: TenantId,
+    (first, last): (u64, u64),
+    cutoff: Timestamp,
+) -> Result<u64, Failure> {
+    let mut bytes = 0;
+    for record in core.log.walk_from(tenant, first) {
+        let record = record?;
+        if let Some(parameters) = parameters_in(&record) {
+            let (is_deleted, has_own_retention) = core.machine.read(|state| {
+                let deletion = state.deletions().get(&tenant);
+                let task = record.event.task().and_then(|task| state.task(tenant, task));
+                (
+                    deletion.is_some_and(|it| record.header.sequence < it.sequence),
+                    task.is_some_and(|task| task.rules.keep_executions.is_some()),
+                )
+            });
+            let cutoff = if has_own_retention { Timestamp::MIN } else { cutoff };
+            // A copy could bring back a row that is being erased.
+            if !is_deleted
+                && core.models.write().executions.copy_parameters(
+                    &record,
+                    parameters,
+                    cutoff,
+                    &*core.storage,
+                )?
+            {
+                bytes += parameters.size() as u64;
+            }
+        }
+        if record.header.sequence >= last {
+            break;
+        }
+    }
+    Ok(bytes)
+}
+
+/// Resolves when all copies are durable. The pipeline writes them, so that no write in flight can undo them.
+pub(super) async fn copies_synced(core: &Core) -> Result<(), Failure> {
+    while core.models.read().executions.has_unwritten_copies() {
+        if core.failure().is_some() {
+            return Err(Failure::Stopped);
+        }
+        tokio::time::sleep(WRITE_POLL_INTERVAL).await;
+    }
+    Ok(core.storage.sync().await?)
+}

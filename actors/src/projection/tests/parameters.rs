@@ -1,0 +1,92 @@
+//! Parameters are stored once, and an execution has them for as long as it is listed.
+
+use escapement_domain::codec::{Since, VERSION};
+use escapement_domain::command::Request;
+use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::record::Hash;
+use escapement_domain::response::Accepted;
+use escapement_domain::task::definition::Definition;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::WorkflowRequest;
+
+use super::*;
+
+const ORDINARY: u128 = 1;
+const KEPT_LONGER: u128 = 2;
+
+type Job = (ExecutionId, Sealed);
+
+fn start_job(world: &mut World, task: u128) -> Job {
+    world.now += 1;
+    let text: String = (0..50).map(|n| Hash::of(&(world.now * 50 + n).to_be_bytes()).to_string()).collect();
+    let parameters = Sealed::in_clear(format!(r#"{{"text":"{text}"}}"#).into_bytes());
+    let request = WorkflowRequest::Run { task: TaskId(task), parameters: parameters.clone() };
+    match world.client("acme", Request::Workflow(request, Since)) {
+        Ok(Accepted::Execution { execution, .. }) => (execution, parameters),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[track_caller]
+fn assert_readable(projections: &Projections, jobs: &[Job]) {
+    let listed = projections.executions(ACME, &ExecutionQuery::newest(1_000)).expect("readable").items;
+    for (id, parameters) in jobs {
+        let row = projections.execution(ACME, *id).expect("readable").expect("kept");
+        assert_eq!(row.binding.as_ref().and_then(|it| it.parameters.as_ref()), Some(parameters));
+        assert!(listed.contains(&row));
+    }
+}
+
+#[test]
+fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
+    local(async {
+        let storage = Arc::new(FakeStorage::default());
+        let mut world = World::default();
+        let open = |world: &World| {
+            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+        };
+        let projections = open(&world);
+        world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
+        world.join(100);
+        for (task, keep_executions) in [(ORDINARY, None), (KEPT_LONGER, Some(Span::seconds(86_400)))] {
+            let text = Parameter { schema: r#"{"type":"string"}"#.into(), default: None, from: None };
+            let parameters = [("text".into(), text)].into();
+            let name = format!("task-{task}");
+            world.create(
+                "acme",
+                task,
+                &Definition { name, parameters, keep_executions, ..world::definition() },
+            );
+        }
+
+        // Each round fills a file. The jobs of the last ones stay open.
+        let expiring = start_job(&mut world, ORDINARY);
+        let mut kept = Vec::new();
+        for task in [KEPT_LONGER, KEPT_LONGER, ORDINARY, ORDINARY, ORDINARY] {
+            kept.extend((0..40).map(|_| start_job(&mut world, task)));
+            if task == KEPT_LONGER {
+                world.complete_all();
+            }
+            projections.synced(world.machine.applied()).await.expect("written");
+        }
+        projections.stop().await.expect("written");
+        let rows = dump(&*storage, Tree::Executions).expect("memory");
+        assert!(rows.len() > kept.len() && rows.iter().all(|(_, row)| row.len() < 300));
+
+        let projections = open(&world);
+        projections.wait_complete().await.expect("folded");
+        assert_readable(&projections, &kept);
+        assert_readable(&projections, std::slice::from_ref(&expiring));
+        projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
+        let first_open = projections.execution(ACME, kept[80].0).expect("readable").expect("kept");
+        let first_record = projections.events(ACME, 0, 1, None, None).expect("readable").records.remove(0);
+        assert!(first_record.header.log_index > first_open.log_index, "pruning went on for several rounds");
+        assert_eq!(projections.execution(ACME, expiring.0).expect("readable"), None);
+
+        world.complete_all();
+        projections.stop().await.expect("written");
+        assert_readable(&open(&world), &kept);
+    });
+}
