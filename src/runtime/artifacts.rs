@@ -21,6 +21,7 @@ use escapement_telemetry::Metrics;
 
 use super::disk::DataDisk;
 use super::environment::NodeDisk;
+use super::retention::PruneTimer;
 use super::run_error::{RunError, system};
 use crate::config::{Config, NodeConfig};
 
@@ -84,15 +85,15 @@ impl ArtifactUpkeep {
     }
 
     /// Runs for the lifetime of the node.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, timer: PruneTimer) {
         let prune_interval = (self.keep / RUNS_PER_PERIOD).min(PRUNE_INTERVAL_MAX);
         // Not at once, because a starting node may not have applied the latest legal holds yet.
-        let mut next_prune = SystemClock.monotonic() + prune_interval;
+        let mut last_prune = SystemClock.monotonic();
         let mut erased = BTreeMap::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let deletions = self.machine.read(|state| state.deletions().clone());
-            let is_due = SystemClock.monotonic() >= next_prune;
+            let is_due = timer.is_due(last_prune, prune_interval).await;
             let mut has_failed = false;
             if is_due || deletions != erased {
                 let this = self.clone();
@@ -107,7 +108,7 @@ impl ArtifactUpkeep {
                     Ok(_) => {
                         erased = deletions;
                         if is_due {
-                            next_prune = SystemClock.monotonic() + prune_interval;
+                            last_prune = SystemClock.monotonic();
                         }
                     }
                     Err(error) => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use escapement_actors::ports::Entropy;
+use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys, Vault};
 use escapement_store::{ENCRYPTED_SINCE, EncryptionError, keys_of_node};
 
@@ -74,4 +75,11 @@ async fn follow_file(path: PathBuf, source: KeySource, keys: Keys, changed: OnKe
 
 fn changed_at(path: &Path) -> Option<SystemTime> {
     std::fs::metadata(path).and_then(|found| found.modified()).ok()
+}
+
+/// Returns a function that records a change of the token keys in the audit log.
+pub(super) fn key_change_recorder(node: &Node) -> Arc<impl Fn(&str) + use<>> {
+    let service = node.service.clone();
+    let id = node.id;
+    Arc::new(move |source: &str| service.audit_service().record_key_change(id, source))
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web;
+use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::{Failure, Projections, Pruned, PrunedEvents};
@@ -29,6 +30,8 @@ const PRUNE_BATCH_SIZE: usize = 1_000;
 const PRUNE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Maximum interval between pruning runs.
 const PRUNE_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
+/// Maximum interval between pruning runs while the disk is full.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before rollups are first built, so that they do not compete with startup.
 const ROLL_UP_DELAY: Duration = Duration::from_secs(60);
 /// The interval between updates of the rollups.
@@ -46,6 +49,33 @@ const SIZE_WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// Pruning runs per retention period.
 const RUNS_PER_PERIOD: u32 = 10;
 
+/// Times the pruning runs. A node with a full disk does not wait for the next regular one, which can be an hour away.
+#[derive(Clone)]
+pub(super) struct PruneTimer {
+    pub(super) disk_space: Arc<DiskSpaceWatch>,
+    pub(super) service: Service,
+}
+
+impl PruneTimer {
+    /// Whether a run is due, given the end of the last one on the monotonic clock.
+    pub(super) async fn is_due(&self, last: Duration, interval: Duration) -> bool {
+        let elapsed = SystemClock.monotonic().saturating_sub(last);
+        // A node that is not ready may not know the latest legal holds.
+        elapsed >= interval
+            || (elapsed >= FULL_DISK_INTERVAL
+                && self.disk_space.is_exhausted()
+                && self.service.ready().await.is_ok())
+    }
+
+    async fn wait(&self, interval: Duration) {
+        let began = SystemClock.monotonic();
+        while !self.is_due(began, interval).await {
+            let remaining = (began + interval).saturating_sub(SystemClock.monotonic());
+            tokio::time::sleep(remaining.min(FULL_DISK_INTERVAL)).await;
+        }
+    }
+}
+
 /// How long a node keeps executions and their output.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retention {
@@ -60,19 +90,19 @@ impl Retention {
     }
 
     /// Prunes, and maintains the rollups of what remains, for the lifetime of the node.
-    pub(super) async fn run(self, machine: Arc<Machine>, projections: Projections) {
+    pub(super) async fn run(self, machine: Arc<Machine>, projections: Projections, timer: PruneTimer) {
         tokio::join!(
-            self.prune_periodically(&machine, &projections),
+            self.prune_periodically(&machine, &projections, &timer),
             prune_tasks_periodically(&machine, &projections),
             roll_up_periodically(&projections)
         );
     }
 
-    async fn prune_periodically(self, machine: &Machine, projections: &Projections) {
+    async fn prune_periodically(self, machine: &Machine, projections: &Projections, timer: &PruneTimer) {
         let pause = (self.executions.min(self.output) / RUNS_PER_PERIOD)
             .clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
-            tokio::time::sleep(pause).await;
+            timer.wait(pause).await;
             match self.enforce(machine, projections, &SystemClock).await {
                 Ok(pruned) if pruned != Pruned::default() => {
                     tracing::debug!(?pruned, "pruned old executions and output")
@@ -231,16 +261,16 @@ impl EventRetention {
     }
 
     /// Runs for the lifetime of the node.
-    pub(super) async fn run(self) {
-        tokio::join!(self.limit_age(), self.limit_size());
+    pub(super) async fn run(self, timer: PruneTimer) {
+        tokio::join!(self.limit_age(&timer), self.limit_size());
     }
 
-    async fn limit_age(&self) {
+    async fn limit_age(&self, timer: &PruneTimer) {
         let retention = self.keep.by_tenant.values().copied().chain(self.keep.all);
         let Some(shortest) = retention.min() else { return };
         let pause = (shortest / RUNS_PER_PERIOD).clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
-            tokio::time::sleep(pause).await;
+            timer.wait(pause).await;
             let now = SystemClock.now();
             let cutoff = |name: &str| Some(now.minus(span(self.keep.of(original_of(name).unwrap_or(name))?)));
             if let Err(error) = self.prune_events(&cutoff).await {

@@ -47,12 +47,12 @@ use super::demo::Demo;
 use super::environment::{Credentials, Telemetry, build_environment};
 use super::erasing::Eraser;
 use super::host::NodeHost;
-use super::keys::{data_keys, watch_token_keys};
+use super::keys::{data_keys, key_change_recorder, watch_token_keys};
 use super::observer::{count_outcomes, sample_raft_on_scrape};
 use super::ping_keys::store_migrated_ping_keys;
 use super::readiness::{OPTIONAL_STEP_TIMEOUT, registration};
 use super::reloading::Reloader;
-use super::retention::{EventRetention, Retention};
+use super::retention::{EventRetention, PruneTimer, Retention};
 use super::run_error::{RunError, listen_error, system};
 use super::scrub::{Scrub, repair_data_key};
 use super::{modes, shards};
@@ -293,6 +293,7 @@ async fn serve(
         peers(&config, &node_config, &tls, &directory, membership, log_runtime).await?;
     let mail = config.load_mail_server()?;
     let (disk, artifacts) = open_disk(&config, &node_config, data_keys.clone(), &vault, &metrics)?;
+    let disk_space = disk.disk_space.clone();
     let prelude =
         demo.as_ref().and_then(|_| Demo::prelude(&config, &node_config.data, disk.artifacts.clone()));
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
@@ -327,16 +328,15 @@ async fn serve(
     // The event log and captured output are in files of their own by now.
     storage.declare_derived().map_err(system("cannot write the read models"))?;
     let options = serve_options(&config, &node_config, &tls, once, traces.spans.clone())?;
-    let service = node.service.clone();
-    let changed = Arc::new(move |source: &str| service.audit_service().record_key_change(node.id, source));
-    let keys = watch_token_keys(config.keys.clone(), keys, &node_config.data, changed)
+    let keys = watch_token_keys(config.keys.clone(), keys, &node_config.data, key_change_recorder(&node))
         .map_err(ServeError::Client)?;
     store_migrated_ping_keys(node.service.clone(), &keys);
     node.service.set_starting(true);
     let server = shards::serve_api(&config, listener, &node.service, &keys, &metrics, options)?;
     let certificates = Certificates::watch(tls, server.control());
-    spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone());
-    actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run());
+    let timer = PruneTimer { disk_space, service: node.service.clone() };
+    spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone(), &timer);
+    actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run(timer));
     let host = NodeHost::start(&config, &node_config, &node);
     if let Some(reloader) = reloader {
         reloader.follow(&node, keys, server.control(), certificates, host.settings.clone());
@@ -434,6 +434,7 @@ fn spawn_background_tasks(
     node: &Node,
     metrics: Metrics,
     spans: Spans,
+    timer: &PruneTimer,
 ) {
     let service = node.service.clone();
     let id = node_config.id;
@@ -442,9 +443,13 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(async move { service.schedule_service().keep_schedules_indexed().await });
     let machine = node.machine.clone();
     let projections = node.projections.clone();
-    actix_web::rt::spawn(Retention::of(&config.execution).run(machine.clone(), projections.clone()));
+    actix_web::rt::spawn(Retention::of(&config.execution).run(
+        machine.clone(),
+        projections.clone(),
+        timer.clone(),
+    ));
     node.service.alert_service().watch_disks(config.keep_history_bytes());
-    actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run());
+    actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
     let group = node.group.clone();
     let data = node_config.data.clone();
     let eraser = Eraser { machine: machine.clone(), projections: projections.clone(), group, data };
