@@ -20,6 +20,7 @@ mod arrivals;
 mod base;
 pub(crate) mod block;
 mod chain;
+mod deltas;
 mod erasing;
 mod extents;
 mod inspection;
@@ -397,6 +398,13 @@ impl EventLog {
             BlockStore::Segments(_) | BlockStore::Rows(_) => None,
         };
         (LogFlush(flushing), job)
+    }
+
+    /// Lets later writes use the block formats that the cluster's format allows.
+    pub(crate) fn adopt_format(&self, format: u8) {
+        if let Some(segments) = self.segments() {
+            segments.format.store(format, std::sync::atomic::Ordering::Relaxed);
+        }
     }
 
     /// Drops the flushed data from memory.

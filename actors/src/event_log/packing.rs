@@ -1,18 +1,22 @@
-//! The format of a block in a segment: one [part](crate::persistence::parts) for headers and body digests,
-//! and one for the bodies.
+//! The formats of a block in a segment, each made of [parts](crate::persistence::parts).
 //!
-//! This lets the hash chain be verified without the bodies. Record hashes are recomputed from the hash before
-//! the block. Only a prefix of each is stored, to identify a modified record.
+//! Record hashes are recomputed from the hash before the block. Only a prefix of each is stored, to identify a
+//! modified record. The split form also stores the digests of the bodies; the compact form recomputes them.
 
 use escapement_domain::record::{Hash, digest_of, link_encoded, version_of};
 
 use super::block::{self, Frame};
+use super::deltas::{DeltaReader, DeltaWriter};
 use crate::persistence::parts;
 
 /// A malformed block, stored unchanged.
 const VERBATIM: u8 = 0;
-/// A block in two parts.
+/// A block in two parts: headers with digests, and bodies.
 const SPLIT: u8 = 1;
+/// A block in three parts: hashes, and the two streams of its [deltas](super::deltas).
+const COMPACT: u8 = 2;
+/// The cluster's format from which blocks are compact. Earlier releases cannot read them.
+pub(super) const COMPACT_SINCE: u8 = 24;
 /// Length of the stored prefix of a record's hash.
 const HASH_PREFIX_BYTES: usize = 4;
 /// Bytes before each header: two lengths and a version.
@@ -21,6 +25,11 @@ const BEFORE_HEADER: usize = 9;
 /// Encodes a block for a segment.
 pub(super) fn pack(block: &[u8]) -> Vec<u8> {
     split(block).unwrap_or_else(|| verbatim(block))
+}
+
+/// Like [`pack`], in the compact form.
+pub(super) fn pack_compact(block: &[u8]) -> Vec<u8> {
+    compact(block).unwrap_or_else(|| verbatim(block))
 }
 
 /// Like [`pack`], for a block stored by another release. It round-trips unchanged even if it is corrupt.
@@ -70,6 +79,23 @@ fn split(block: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+fn compact(block: &[u8]) -> Option<Vec<u8>> {
+    let (previous, frames) = block::open(block).ok()?;
+    let mut hashes = previous.0.to_vec();
+    let mut deltas = DeltaWriter::default();
+    for frame in frames {
+        let Frame { header, body, hash } = frame?;
+        hashes.extend_from_slice(&hash.0[..HASH_PREFIX_BYTES]);
+        deltas.put(header, body)?;
+    }
+
+    let mut bytes = vec![COMPACT];
+    for part in [&hashes, &deltas.shapes, &deltas.literals] {
+        parts::put(part, &mut bytes);
+    }
+    Some(bytes)
+}
+
 /// Decodes a packed block.
 ///
 /// # Errors
@@ -82,6 +108,13 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
             let proof = parts::take(&mut rest)?;
             let bodies = parts::take(&mut rest)?;
             joined(&proof, &bodies).ok_or_else(|| "the block is truncated".into())
+        }
+        COMPACT => {
+            let hashes = parts::take(&mut rest)?;
+            let shapes = parts::take(&mut rest)?;
+            let literals = parts::take(&mut rest)?;
+            expanded(&hashes, DeltaReader::new(&shapes, &literals))
+                .ok_or_else(|| "the block is malformed".into())
         }
         other => Err(format!("the block is packed in form {other}, which this program does not know")),
     }
@@ -102,12 +135,29 @@ fn joined(proof: &[u8], mut bodies: &[u8]) -> Option<Vec<u8>> {
         let header = take(&mut headers, header_bytes as usize)?;
         let body = take(&mut bodies, body_bytes as usize)?;
         previous = link_encoded(version, block::hashed_part(header), Hash(*digest), previous);
-        let mut hash = previous;
-        // If the prefix differs, the record was modified, and verification will report a hash mismatch.
-        hash.0[..HASH_PREFIX_BYTES].copy_from_slice(hash_prefix);
-        Frame { header, body, hash }.put(&mut block);
+        Frame { header, body, hash: with_prefix(previous, hash_prefix) }.put(&mut block);
     }
     (headers.is_empty() && bodies.is_empty()).then_some(block)
+}
+
+fn expanded(hashes: &[u8], mut deltas: DeltaReader<'_>) -> Option<Vec<u8>> {
+    let (previous, hash_prefixes) = hashes.split_first_chunk()?;
+    let mut previous = Hash(*previous);
+    let mut block = block::begin(previous);
+    let mut header = Vec::new();
+    let mut body = Vec::new();
+    for hash_prefix in hash_prefixes.chunks_exact(HASH_PREFIX_BYTES) {
+        deltas.take(&mut header, &mut body)?;
+        previous = link_encoded(version_of(&body), block::hashed_part(&header), digest_of(&body), previous);
+        Frame { header: &header, body: &body, hash: with_prefix(previous, hash_prefix) }.put(&mut block);
+    }
+    deltas.is_at_end().then_some(block)
+}
+
+/// If the stored prefix differs, the record was modified, and verification will report a hash mismatch.
+fn with_prefix(mut computed: Hash, stored: &[u8]) -> Hash {
+    computed.0[..HASH_PREFIX_BYTES].copy_from_slice(stored);
+    computed
 }
 
 fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
@@ -131,6 +181,7 @@ mod tests {
     fn a_malformed_block_round_trips_unchanged() {
         for malformed in [&b""[..], b"\x01", b"nonsense", &[1; 40]] {
             assert_eq!(unpack(&pack(malformed)).as_deref(), Ok(malformed));
+            assert_eq!(unpack(&pack_compact(malformed)).as_deref(), Ok(malformed));
             assert_eq!(unpack(&pack_imported(malformed)).as_deref(), Ok(malformed));
         }
         assert!(unpack(b"\x07").expect_err("unknown").contains("form 7"));

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use escapement_domain::identifier::TenantId;
 use parking_lot::{Mutex, RwLock};
@@ -20,7 +21,7 @@ use crate::persistence::frames::{self, FrameHeader};
 use crate::ports::Files;
 
 /// The size at which a segment is finished.
-const SEGMENT_BYTES: u64 = if cfg!(test) { 64 * 1024 } else { 8 * 1024 * 1024 };
+const SEGMENT_BYTES: u64 = if cfg!(test) { 16 * 1024 } else { 8 * 1024 * 1024 };
 /// Contents of the marker file for a tenant's erased records.
 const ERASED: &[u8] = b"erased\n";
 /// Number of segments whose block index is cached.
@@ -33,6 +34,8 @@ pub(super) struct Segments {
     pub(super) damage: Arc<DamageList>,
     /// The file at which each hash chain was truncated on opening.
     pub(super) cut_at: BTreeMap<TenantId, DamagedFile>,
+    /// The cluster's format, or zero while it is unknown.
+    pub(super) format: AtomicU8,
     indexes: Mutex<BlockIndexCache>,
     /// Held while writing files.
     write_lock: Mutex<()>,
@@ -111,9 +114,9 @@ impl Segments {
                 segment_set.clear_up_to(*tenant, base.header().chain(*tenant).0.sequence);
             }
         }
-        let (indexes, write_lock, archive_lock) = Default::default();
+        let (format, indexes, write_lock, archive_lock) = Default::default();
         let segment_sets = RwLock::new(segment_sets);
-        Ok(Self { files, segment_sets, damage, cut_at, indexes, write_lock, archive_lock })
+        Ok(Self { files, segment_sets, damage, cut_at, format, indexes, write_lock, archive_lock })
     }
 
     /// Opens the newest compaction snapshot.
@@ -403,7 +406,13 @@ impl Segments {
             // Packed blocks are smaller, and untouched capacity uses no memory.
             let mut bytes = Vec::with_capacity(growth.full.iter().map(|block| block.bytes.len()).sum());
             for block in &growth.full {
-                let pack = if block.found { packing::pack_imported } else { packing::pack };
+                let pack = if block.found {
+                    packing::pack_imported
+                } else if self.format.load(Ordering::Relaxed) >= packing::COMPACT_SINCE {
+                    packing::pack_compact
+                } else {
+                    packing::pack
+                };
                 let numbers = (block.first, block.last);
                 let packed = pack(&block.bytes);
                 frames::put(encryption, first.first, numbers, &packed, &mut bytes)?;

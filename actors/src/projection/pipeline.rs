@@ -283,6 +283,7 @@ impl Runner {
         let index = *core.folded.borrow();
         let mut batch = Vec::new();
         let output = core.output.flush();
+        core.log.adopt_format(core.machine.read(|state| state.format()));
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
         if planted::has(Bug::LostBlocks) && *core.synced.borrow() < *core.wanted.borrow() {

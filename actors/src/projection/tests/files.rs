@@ -1,6 +1,8 @@
 //! The event log's files survive a crash at any point, are migrated from the first release, and report damage
 //! precisely.
 
+use escapement_domain::codec::Since;
+use escapement_domain::command::Request;
 use escapement_domain::record::{ChainHead, Record};
 
 use super::*;
@@ -21,6 +23,7 @@ fn records(fires: usize) -> Vec<Record> {
 /// Appends records in batches, and returns the disk operation count and hash chain head after each.
 fn write(files: &Arc<FakeFiles>, records: &[Record]) -> Vec<(usize, ChainHead)> {
     let log = EventLog::open(files.clone()).expect("opens");
+    log.adopt_format(escapement_domain::codec::VERSION);
     let mut reached = vec![(files.steps(), log.head(ACME))];
     let mut rest = records;
     // Less than a block at a time, and more.
@@ -201,4 +204,22 @@ fn a_damaged_block_is_migrated_unchanged_and_reported_later() {
     let log = EventLog::open_and_migrate(&storage, &files).expect("the ends are intact");
     assert_eq!(log.verify(ACME, None), error);
     assert!(error.is_err());
+}
+
+#[test]
+fn blocks_are_compact_only_once_a_downgrade_is_impossible() {
+    let [pinned, current] = [23, 24].map(|version| {
+        let (world, storage) = folded(|world| {
+            let adoption = Request::AdoptFormat { version, since: Since };
+            world.scheduler(adoption).expect("supported");
+            world.join(8);
+            world.create("acme", 1, &world::definition());
+            super::pruning::fires(world, 600);
+        });
+        let log = EventLog::open(storage.files()).expect("opens");
+        assert_eq!(log.verify(ACME, None), Ok(world.head(ACME)));
+        let files = storage.files().list("events").expect("memory");
+        files.iter().filter(|(name, _)| !name.ends_with(".tail")).map(|(_, bytes)| bytes).sum::<u64>()
+    });
+    assert!(current < pinned / 2, "{current} and {pinned} bytes");
 }
