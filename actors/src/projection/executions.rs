@@ -1,6 +1,7 @@
 //! Executions by id, task and status: the newest in memory, and all of them in the storage.
 //!
-//! Open executions stay in memory; finished ones are evicted once written. Readers check memory first, and
+//! Finished executions are evicted once written, and so are the queued ones of a large backlog.
+//! Readers check memory first, and
 //! anything not there is current in the storage. Most executions are short and written once, when they
 //! finish: an open one is written only after a minute. After a crash, deferred executions are folded again
 //! from the event log.
@@ -34,6 +35,8 @@ type Key = (TenantId, ExecutionId);
 
 /// Ticks for which the first write of an open execution is deferred: a minute.
 const DEFERRED_TICKS: u64 = 240;
+/// Open executions beyond which a queued one is evicted after its first write. Its start then costs a read.
+const OPEN_KEPT_MAX: usize = if cfg!(test) { 4 } else { 10_000 };
 
 /// Executions that are open or have unwritten changes.
 #[derive(Debug, Default)]
@@ -126,6 +129,8 @@ impl Transition {
 #[derive(Debug)]
 pub(super) struct ExecutionsFlush {
     rows: Vec<Arc<ExecutionRow>>,
+    /// Those that were queued when they were first written.
+    backlog: Vec<Arc<ExecutionRow>>,
     copies: u64,
 }
 
@@ -174,6 +179,10 @@ impl Executions {
         if let Some(row) = created.take_if(|_| !reopens) {
             let transition = Transition::to(&row, None, None);
             self.begin(row, record.header.sequence, reference_to(record));
+            if record.header.origin.is_some() {
+                // A tenant arrives with its whole backlog at once, and these rows share nothing with the state.
+                self.dirty.insert(key);
+            }
             return Ok((!execution.is_step()).then_some(transition));
         }
         if let Some((row, resumed)) = created.as_mut().zip(self.resumed.take())
@@ -348,22 +357,35 @@ impl Executions {
     /// Adds the changes to a batch.
     pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) -> ExecutionsFlush {
         self.end_deferral(flush);
+        let mut backlog = Vec::new();
         let mut flushing = Vec::with_capacity(self.dirty.len());
         for key in std::mem::take(&mut self.dirty) {
             let Some(entry) = self.ended.get_mut(&key).or_else(|| self.open.get_mut(&key)) else { continue };
             let row = entry.row.clone();
+            // A compaction snapshot flushes everything, and has no storage to read the row from.
+            if entry.is_deferred && row.status == Status::Queued && matches!(flush, Flush::At(_)) {
+                backlog.push(row.clone());
+            }
             write_row(&row, entry, batch);
             entry.stored = Some(row.status);
             entry.indexed = true;
             entry.is_deferred = false;
             flushing.push(row);
         }
-        ExecutionsFlush { rows: flushing, copies: self.copies }
+        ExecutionsFlush { rows: flushing, backlog, copies: self.copies }
     }
 
-    /// Evicts finished executions that were written.
+    /// Evicts the written executions that need not stay in memory.
     pub(super) fn flushed(&mut self, flush: &ExecutionsFlush) {
         self.written_copies = flush.copies;
+        for written in &flush.backlog {
+            if self.open.len() > OPEN_KEPT_MAX
+                && let Slot::Occupied(entry) = self.open.entry((written.tenant, written.id))
+                && Arc::ptr_eq(&entry.get().row, written)
+            {
+                entry.remove();
+            }
+        }
         for written in &flush.rows {
             if let Some(key) = timers::index_key(written) {
                 self.timers.remove(&key);

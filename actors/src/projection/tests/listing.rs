@@ -30,6 +30,35 @@ fn all(projections: &Projections, query: ExecutionQuery) -> Vec<ExecutionId> {
 }
 
 #[test]
+fn a_backlog_leaves_memory_once_it_is_written_and_is_read_back_when_it_runs() {
+    use super::super::executions::{Executions, Flush};
+    use crate::ports::Storage as _;
+
+    let mut world = World::default();
+    let storage = FakeStorage::default();
+    let mut executions = Executions::default();
+    world.create("acme", 1, &world::definition());
+    (0..20).for_each(|_| world.fire(ACME, 1, 0));
+    let queued = world.records();
+    for record in &queued {
+        executions.fold(record, &storage).expect("memory");
+    }
+
+    let mut batch = Vec::new();
+    let flush = executions.flush_into(Flush::At(u64::MAX), &mut batch);
+    storage.write(batch).expect("memory");
+    executions.flushed(&flush);
+    assert_eq!(executions.all().count(), 4);
+
+    world.join(64);
+    world.complete_all();
+    for record in world.records().iter().filter(|record| !queued.contains(record)) {
+        executions.fold(record, &storage).expect("memory");
+    }
+    assert_eq!(executions.all().filter(|row| row.status == Status::Succeeded).count(), 20);
+}
+
+#[test]
 fn lists_are_complete_across_memory_and_storage() {
     local(async {
         let mut world = World::default();
