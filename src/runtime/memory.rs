@@ -18,7 +18,7 @@ pub(super) fn keep_limits_current(node: &Node) -> impl Future<Output = ()> + use
     let service = node.service.clone();
     let group = node.group.clone();
     let leadership = node.log.leadership();
-    let bytes = own_memory();
+    let bytes = memory_below(Path::new("/"));
     if bytes.is_none() {
         tracing::warn!("cannot read this node's memory size: set a limit with `escapement quota memory`");
     }
@@ -49,11 +49,6 @@ pub(super) fn keep_limits_current(node: &Node) -> impl Future<Output = ()> + use
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
-}
-
-/// The bytes that this process may use.
-pub(super) fn own_memory() -> Option<u64> {
-    memory_below(Path::new("/"))
 }
 
 /// The machine's memory, or the lowest limit of this process's cgroup and its ancestors.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use escapement_domain::agent::{FORMAT, node_host};
 use escapement_domain::identifier::TenantId;
+use escapement_domain::memory;
 use escapement_domain::replica::Replica;
 use escapement_node::assembly::Node;
 use futures::future::LocalBoxFuture;
@@ -16,7 +17,7 @@ use crate::config::NodeConfig;
 /// How long a node waits for a step of its start without which it can still serve requests.
 pub(super) const OPTIONAL_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Resolves when this node's state has its worker, the members' common format and, if it has labels, its host.
+/// Resolves when this node's state has its worker, the members' common format, its memory and, if it has labels, its host.
 pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'static, ()> {
     let id = node.id;
     let machine = node.machine.clone();
@@ -34,9 +35,11 @@ pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'
 
         let host = (TenantId::CLUSTER, node_host(id));
         let lacks_host = |state: &Replica| state.format() >= FORMAT && state.agents().get(&host).is_none();
+        let lacks_memory =
+            |state: &Replica| state.format() >= memory::FORMAT && !state.node_memory().contains_key(&id);
         let optional = async {
             format_adopted.await;
-            while is_host && machine.read(lacks_host) {
+            while is_host && machine.read(lacks_host) || machine.read(lacks_memory) {
                 let _ = applied.changed().await;
             }
         };

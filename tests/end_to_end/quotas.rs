@@ -68,7 +68,7 @@ fn a_tenant_at_its_memory_limit_is_refused_and_notified_until_its_jobs_end() {
     let rule = json!({ "channel": { "type": "webhook", "url": receiver.url("/chat") } });
     api.send("PUT", "/api/notifications/team", &[], Some(&rule.to_string())).expect(201);
     let is_notified = |event: &str| receiver.calls().iter().any(|call| call.body.contains(event));
-    until("a limit is derived", || api.get("/api/cluster/memory")["cluster_bytes"].is_u64());
+    assert!(api.get("/api/cluster/memory")["cluster_bytes"].is_u64(), "a ready node has a limit");
     run_cli(&api, &["quota", "memory", "--tenant-bytes", "1MiB"], None).expect(0);
 
     let task = api.create_id(&json!({
