@@ -25,8 +25,6 @@ const BASE_AGE_MAX: Span = Span::hours(30 * 24);
 /// It is also written after this many records, or this many bytes more than the base has, to bound a read.
 const RECORDS_PER_BASE_MAX: usize = 200;
 const CHANGES_BYTES_MAX: usize = 4 << 20;
-/// Bytes of a record before compression.
-const RECORD_BYTES_MAX: usize = 256 << 20;
 /// A duration is stored again only if it differs by a third, and by more than this. Otherwise every case would change
 /// in every run.
 const DURATION_NOISE_MS: u64 = 50;
@@ -176,9 +174,8 @@ impl RunRecord {
 
     pub(super) fn decompress(content: &[u8]) -> Result<Self, String> {
         let mut bytes = Vec::new();
-        let mut decoder = DeflateDecoder::new(content).take(RECORD_BYTES_MAX as u64);
-        decoder.read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-        let record = codec::decode::<Self, { 4 * RECORD_BYTES_MAX }>("test results", &bytes);
+        DeflateDecoder::new(content).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        let record = codec::decode::<Self, { usize::MAX }>("test results", &bytes);
         Ok(Self { bytes: bytes.len(), ..record.map_err(|error| error.to_string())? })
     }
 }
