@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_domain::event::Event;
@@ -229,17 +230,16 @@ impl Executions {
         Ok((!execution.is_step()).then_some(transition))
     }
 
-    /// Gives the execution that refers to a record its own copy of the parameters, unless it ended before `cutoff`.
+    /// Gives the execution that refers to one of `records` its own copy of the parameters, unless it ended before `cutoff`.
     /// Returns whether it did.
     pub(super) fn copy_parameters(
         &mut self,
-        record: &Record,
+        key: Key,
+        records: RangeInclusive<u64>,
         parameters: &Sealed,
         cutoff: Timestamp,
         storage: &dyn Storage,
     ) -> Result<bool, Failure> {
-        let Some(execution) = record.event.execution() else { return Ok(false) };
-        let key = (record.header.tenant, execution);
         let mut entry = match self.open.get(&key).or_else(|| self.ended.get(&key)) {
             Some(entry) => entry.clone(),
             None => {
@@ -248,7 +248,7 @@ impl Executions {
                 Entry::new(row, Some(status))
             }
         };
-        if entry.parameters_record != reference_to(record)
+        if !entry.parameters_record.is_some_and(|sequence| records.contains(&sequence.get()))
             || entry.row.finished_at.is_some_and(|at| at < cutoff)
         {
             return Ok(false);

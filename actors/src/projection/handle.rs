@@ -314,12 +314,21 @@ impl Projections {
         Ok(load(&*self.0.storage, (tenant, execution))?.map(Arc::new))
     }
 
+    /// As [`Projections::executions`], without reading events for their parameters.
+    pub(super) fn unresolved_executions(
+        &self,
+        tenant: TenantId,
+        query: &ExecutionQuery,
+    ) -> Result<ExecutionPage, Failure> {
+        list(&self.0.models, &*self.0.storage, tenant, query)
+    }
+
     /// Executions of a tenant, newest first.
     ///
     /// # Errors
     /// As [`Projections::execution`].
     pub fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, Failure> {
-        let mut page = list(&self.0.models, &*self.0.storage, tenant, query)?;
+        let mut page = self.unresolved_executions(tenant, query)?;
         for mut row in std::mem::take(&mut page.items) {
             match parameters::resolve(&self.0.log, &mut row) {
                 Ok(false) => {}

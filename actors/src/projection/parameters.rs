@@ -12,12 +12,13 @@ use std::time::Duration;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
+use escapement_domain::replica::Replica;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
 use super::core::Core;
 use super::execution::ExecutionRow;
-use crate::event_log::EventLog;
+use crate::event_log::{BaseHeader, EventLog};
 use crate::persistence::failure::Failure;
 
 /// The scheme of an envelope that holds the sequence of a record.
@@ -88,7 +89,7 @@ pub(super) fn copy_into_rows(
     let mut bytes = 0;
     for record in core.log.walk_from(tenant, first) {
         let record = record?;
-        if let Some(parameters) = parameters_in(&record) {
+        if let Some((parameters, execution)) = parameters_in(&record).zip(record.event.execution()) {
             let (is_deleted, has_own_retention) = core.machine.read(|state| {
                 let deletion = state.deletions().get(&tenant);
                 let task = record.event.task().and_then(|task| state.task(tenant, task));
@@ -101,7 +102,8 @@ pub(super) fn copy_into_rows(
             // A copy could bring back a row that is being erased.
             if !is_deleted
                 && core.models.write().executions.copy_parameters(
-                    &record,
+                    (tenant, execution),
+                    record.header.sequence..=record.header.sequence,
                     parameters,
                     cutoff,
                     &*core.storage,
@@ -115,6 +117,35 @@ pub(super) fn copy_into_rows(
         }
     }
     Ok(bytes)
+}
+
+/// Makes the rows independent of the events that a peer's compaction snapshot is about to replace. `state` is the snapshot's.
+pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Replica) -> Result<(), Failure> {
+    let pruned = |tenant| header.chain(tenant).0.sequence;
+    for tenant in core.log.heads().into_keys() {
+        for extent in core.log.extents(tenant).into_iter().filter(|extent| extent.first <= pruned(tenant)) {
+            let records = (extent.first, extent.last.min(pruned(tenant)));
+            if let Err(failure) = copy_into_rows(core, tenant, records, Timestamp::MIN) {
+                tracing::warn!(%failure, "finished executions whose parameters were only in these events expire now");
+            }
+        }
+    }
+
+    // The snapshot has the parameters of open executions, also of those in an unreadable file.
+    for open in state.executions().values() {
+        let Some(parameters) = open.binding.as_ref().and_then(|it| it.parameters.as_ref()) else { continue };
+        let erased = core.machine.read(|now| now.deletions().get(&open.tenant).map_or(0, |it| it.sequence));
+        let records = erased..=pruned(open.tenant);
+        let executions = &mut core.models.write().executions;
+        executions.copy_parameters(
+            (open.tenant, open.id),
+            records,
+            parameters,
+            Timestamp::MIN,
+            &*core.storage,
+        )?;
+    }
+    Ok(())
 }
 
 /// Resolves when all copies are durable. The pipeline writes them, so that no write in flight can undo them.

@@ -11,14 +11,16 @@ use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use parking_lot::Mutex;
 
-use super::base::decode_base;
+use super::base::{decode_base, read_base};
 use super::core::Core;
 use super::erasing::erase_in_base;
 use super::handle::Projections;
+use super::parameters;
 use crate::event_log::block::first_sequence;
 use crate::event_log::{EventLog, Extent, ExtentKind, Replacement};
 use crate::persistence::damage::{DamagedFile, DamagedPart, is_damage};
 use crate::persistence::failure::Failure;
+use crate::pieces::PieceReader;
 use crate::ports::History;
 
 /// How often one repair catches up with a file that grows meanwhile.
@@ -226,11 +228,34 @@ async fn replace(core: &Arc<Core>, mut extent: Extent, peer: Option<&dyn History
     Err(io::Error::other("the file kept changing during the repair"))
 }
 
+/// The peer may have pruned events to which this node's rows still refer.
+async fn keep_parameters(core: &Arc<Core>, pieces: Vec<Bytes>) -> io::Result<()> {
+    blocking(core, move |core| {
+        let mut rest = pieces.iter();
+        read_base(&mut PieceReader::new(move || Ok(rest.next().map(|piece| piece.to_vec()))))
+            .and_then(|(header, state)| parameters::copy_before_repair(core, &header, &state))
+            .map_err(|failure| failure.to_io())
+    })
+    .await?;
+
+    // A pipeline that waits for this repair writes nothing. It rebuilds the rows instead.
+    let mut waits = core.waits_for_repair.subscribe();
+    tokio::select! {
+        biased;
+        synced = parameters::copies_synced(core) => synced.map_err(|failure| failure.to_io()),
+        _ = waits.wait_for(|waits| *waits) => Ok(()),
+    }
+}
+
 async fn repair_base(core: &Arc<Core>, peer: &dyn History) -> io::Result<Repaired> {
     let mut pieces: Vec<Bytes> = Vec::new();
     while let Some(piece) = peer.fetch_base(pieces.len() as u64).await? {
         pieces.push(piece);
     }
+    if !pieces.is_empty() {
+        keep_parameters(core, pieces.clone()).await?;
+    }
+
     blocking(core, move |core| {
         core.log.install_base(&core.files, &pieces, decode_base)?;
         // The peer may not have erased deleted tenants from its snapshot yet.

@@ -276,7 +276,7 @@ impl Projections {
     fn widened(&self, tenant: TenantId, (from, to): Window) -> Result<Window, Failure> {
         let is_empty = |from, to| {
             let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(1) };
-            self.executions(tenant, &query).map(|page| page.items.is_empty())
+            self.unresolved_executions(tenant, &query).map(|page| page.items.is_empty())
         };
         let last = to.floor(QUARTER);
         let end = last.plus(QUARTER);
@@ -314,7 +314,7 @@ impl Projections {
     ) -> Result<(), Failure> {
         let mut query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(PAGE) };
         loop {
-            let page = self.executions(tenant, &query)?;
+            let page = self.unresolved_executions(tenant, &query)?;
             page.items.iter().for_each(|row| collector.add(row));
             tokio::task::yield_now().await;
             let Some(next) = page.next else { return Ok(()) };

@@ -38,6 +38,10 @@ impl Runner {
                 _ = repaired.changed() => {}
             }
             core.waits_for_repair.send_replace(false);
+            if core.models.read().executions.has_unwritten_copies() {
+                // Stored rows refer to events that the repair has replaced by a compaction snapshot.
+                Models::reset(&*core.storage)?;
+            }
             *core.models.write() = Models::load(&*core.storage)?;
         }
     }

@@ -12,6 +12,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::WorkflowRequest;
 
 use super::*;
+use crate::persistence::damage::DamagedPart;
 
 const ORDINARY: u128 = 1;
 const KEPT_LONGER: u128 = 2;
@@ -88,5 +89,41 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         world.complete_all();
         projections.stop().await.expect("written");
         assert_readable(&open(&world), &kept);
+    });
+}
+
+#[test]
+fn a_repair_from_a_peer_that_has_pruned_further_keeps_the_executions() {
+    local(async {
+        let [storage, peers] = [(); 2].map(|()| Arc::new(FakeStorage::default()));
+        let mut world = World::default();
+        let open = |world: &World, storage: &Arc<FakeStorage>| {
+            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+        };
+        let projections = open(&world, &storage);
+        let peer = open(&world, &peers);
+        world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
+        world.join(100);
+        let text = Parameter { schema: "{}".into(), default: None, from: None };
+        let parameters = [("text".into(), text)].into();
+        world.create("acme", ORDINARY, &Definition { parameters, ..world::definition() });
+
+        let mut jobs = Vec::new();
+        for round in 0..4 {
+            jobs.extend((0..40).map(|_| start_job(&mut world, ORDINARY)));
+            if round == 0 {
+                world.complete_all();
+            }
+            for node in [&projections, &peer] {
+                node.synced(world.machine.applied()).await.expect("written");
+            }
+        }
+        peer.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
+
+        let history = super::pruning::Peer(crate::event_log::EventLog::open(peers.files()).expect("opens"));
+        projections.repair(DamagedPart::Base, Some(&history)).await.expect("repaired");
+        assert!(projections.log().begin(ACME).sequence > 0);
+        projections.stop().await.expect("written");
+        assert_readable(&open(&world, &storage), &jobs);
     });
 }
