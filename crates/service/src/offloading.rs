@@ -39,6 +39,8 @@ pub enum LargeRead {
     Run,
     /// Test results, which may wait for other nodes.
     Tests,
+    /// Test results for a notification, which cannot wait for those of users.
+    NotifiedTests,
     /// Statistics, which pages wait for.
     Statistics,
     /// Many events or executions.

@@ -194,7 +194,7 @@ impl<'a> TestResultService<'a> {
         self.over_window(caller, query, 1, |window| window.trend()).await
     }
 
-    fn budget(self, parts: u32) -> Budget {
+    pub(super) fn budget(self, parts: u32) -> Budget {
         Budget::share(self.clock().monotonic(), parts)
     }
 
@@ -226,7 +226,7 @@ impl<'a> TestResultService<'a> {
 
     /// The history of a query's runs. Those that it lacks are added from their files.
     #[boxed('a)]
-    async fn window(
+    pub(super) async fn window(
         self,
         caller: &Caller,
         query: ExecutionQuery,

@@ -12,6 +12,7 @@ use super::trend::{CaseGroup, CaseTrend, TestRun, Window};
 use super::{FlakyCases, TestResultService};
 use crate::caller::Caller;
 use crate::error::ServiceError;
+use crate::offloading::LargeRead;
 use crate::read_models::{ExecutionQuery, ExecutionRow, TimeWindow};
 
 /// Tasks of a report that are checked for results.
@@ -135,8 +136,12 @@ impl<'a> TestResultService<'a> {
         let (id, before) = (run.id, Some(escapement_domain::identifier::ExecutionId(run.id.0 + 1)));
         let query =
             ExecutionQuery { task: Some(run.task), before, ..ExecutionQuery::newest(EXECUTIONS_DEFAULT) };
-        let reading = self.over_window(caller, query, 1, |window| window.trend());
-        let trend = tokio::time::timeout(NOTIFICATION_TIMEOUT, reading).await.ok()?.ok()?;
+        let reading = async {
+            let _turn = self.take_turn(caller, LargeRead::NotifiedTests).await;
+            let window = self.window(caller, query, self.budget(1)).await.ok()?;
+            Some(self.compute(caller, move || window.trend()).await)
+        };
+        let trend = tokio::time::timeout(NOTIFICATION_TIMEOUT, reading).await.ok()??;
         let last = trend.runs.iter().rposition(|run| run.id == id)?;
         let failed = trend.cases.iter().filter(|case| case.results[last] == Some(CaseStatus::Failed));
         // A run may have had no notification, while an incident was open.
