@@ -19,6 +19,8 @@ const CACHE_TTL: Duration = Duration::from_millis(250);
 /// The default reserve for running work: this many bytes, but at most this fraction of the disk.
 pub const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_PART: u64 = 10;
+/// The default reserve grows by this many times the state, which snapshots and pruning write before they free anything.
+const STATE_COPIES: u64 = 6;
 /// The warning threshold: this many reserves or this fraction of the disk, whichever is larger. The fraction
 /// is capped at this many bytes.
 const WARNING_RESERVES: u64 = 4;
@@ -50,6 +52,7 @@ struct LastReading {
     /// On the monotonic clock.
     at: Option<Duration>,
     level: Level,
+    state_bytes: u64,
 }
 
 impl std::fmt::Debug for DiskSpaceWatch {
@@ -71,6 +74,11 @@ impl DiskSpaceWatch {
         &*self.disk
     }
 
+    /// Sets the size of the replicated state, with which the default reserve grows.
+    pub fn set_state_bytes(&self, bytes: u64) {
+        self.reading.lock().state_bytes = bytes;
+    }
+
     /// Returns the current level of free space.
     pub fn level(&self) -> Level {
         let now = self.clock.monotonic();
@@ -82,7 +90,7 @@ impl DiskSpaceWatch {
         match self.disk.space() {
             Ok(space) => {
                 let before = reading.level;
-                let reserve = self.reserve.unwrap_or_else(|| reserve_of(space));
+                let reserve = self.reserve.unwrap_or_else(|| reserve_of(space, reading.state_bytes));
                 reading.level = classify(space, reserve, before);
                 if reading.level != before {
                     log_level_change(reading.level, space, reserve);
@@ -100,8 +108,8 @@ impl DiskSpaceWatch {
     }
 }
 
-fn reserve_of(space: Space) -> u64 {
-    RESERVE_BYTES.min(space.size / RESERVE_PART)
+fn reserve_of(space: Space, state_bytes: u64) -> u64 {
+    (RESERVE_BYTES + STATE_COPIES * state_bytes).min(space.size / RESERVE_PART)
 }
 
 /// Hysteresis: a level improves only when free space is a quarter above its threshold.

@@ -1,9 +1,11 @@
 //! Records this node's memory in the log, from which the memory limits derive. The leader also removes former members, and
-//! has the accounts reviewed.
+//! has the accounts reviewed. The disk's reserve follows their sum.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
 use escapement_domain::memory::{FORMAT, MemoryRequest};
 use escapement_node::assembly::Node;
@@ -12,7 +14,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Sizes are rounded down to this, because the kernel's figure varies a little between boots.
 const GRANULARITY_BYTES: u64 = 16 << 20;
 
-pub(super) fn keep_limits_current(node: &Node) -> impl Future<Output = ()> + use<> {
+pub(super) fn keep_limits_current(
+    node: &Node,
+    disk_space: Arc<DiskSpaceWatch>,
+) -> impl Future<Output = ()> + use<> {
     let id = node.id;
     let machine = node.machine.clone();
     let service = node.service.clone();
@@ -28,6 +33,8 @@ pub(super) fn keep_limits_current(node: &Node) -> impl Future<Output = ()> + use
         while machine.read(|state| state.format() < FORMAT) && applied.changed().await.is_ok() {}
 
         loop {
+            disk_space.set_state_bytes(machine.read(|state| state.memory_usage(None).total()));
+
             let members = group.status().members;
             let is_leader = leadership.borrow().leading;
             let request = machine.read(|state| {

@@ -466,7 +466,7 @@ fn spawn_background_tasks(
     actix_web::rt::spawn(count_outcomes(machine.clone(), metrics.clone()));
     actix_web::rt::spawn(trace_executions(machine.clone(), spans, metrics.clone()));
     actix_web::rt::spawn(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
-    actix_web::rt::spawn(super::memory::keep_limits_current(node));
+    actix_web::rt::spawn(super::memory::keep_limits_current(node, timer.disk_space.clone()));
     sample_raft_on_scrape(node.group.clone(), &metrics);
     actix_web::rt::spawn(sample_gauges(machine, projections, metrics));
 }

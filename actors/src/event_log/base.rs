@@ -269,6 +269,11 @@ impl NewBase {
         PieceWriter::new(PIECE_BYTES, |piece| self.put(piece))
     }
 
+    /// Removes what was written, which may have filled the disk.
+    pub(crate) fn discard(self) -> io::Result<()> {
+        self.files.remove(self.name)
+    }
+
     /// Syncs the snapshot and replaces the previous one.
     ///
     /// # Errors

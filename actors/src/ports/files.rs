@@ -85,6 +85,14 @@ pub trait Files: Send + Sync + 'static {
     fn archive(&self, _file: &str) -> io::Result<bool> {
         Ok(false)
     }
+    /// Whether there is an archive.
+    fn has_archive(&self) -> bool {
+        false
+    }
+    /// The free bytes of the disk, if they are known.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Whether a file is in the archive, and only there.
     fn is_archived(&self, _file: &str) -> bool {
         false

@@ -24,6 +24,7 @@ use crate::event_log::{
     BaseChain, BaseHeader, EventLog, NewBase, StoredBase, merged_from, read_part, write_part,
 };
 use crate::persistence::failure::Failure;
+use crate::pieces::PieceWriter;
 use crate::ports::{Files, Storage, Tree, Write as Row};
 
 /// Number of records folded before finished executions are dropped from memory.
@@ -47,6 +48,13 @@ impl Base {
         let models = read_models(&header, &mut contents)?;
         let replica = Replica::restore(&mut contents).map_err(|error| corrupt(&error))?;
         Ok(Self { log_index: header.log_index, replica, models, is_partial: header.is_partial })
+    }
+
+    /// The log's compaction snapshot, advanced to a log entry.
+    pub(super) fn through(log: &EventLog, through: u64) -> Result<Self, Failure> {
+        let mut base = log.base().map_or_else(|| Ok(Self::default()), |known| Self::open(&known))?;
+        base.advance(log, through)?;
+        Ok(base)
     }
 
     /// Folds later records, up to and including those of log entry `through`.
@@ -90,6 +98,27 @@ impl Base {
         files: Arc<dyn Files>,
         begins: &BTreeMap<TenantId, ChainHead>,
     ) -> io::Result<StoredBase> {
+        let mut new = NewBase::begin(files);
+        let mut to = new.writer();
+        match self.write_to(begins, &mut to).and_then(|()| to.finish()) {
+            Ok(_) => new.publish(),
+            Err(error) => new.discard().and(Err(error)),
+        }
+    }
+
+    /// The bytes that [`Base::store`] would write, apart from the frames.
+    pub(super) fn stored_bytes(&self) -> io::Result<u64> {
+        let mut bytes = 0;
+        let mut to = PieceWriter::new(1 << 16, |piece: &[u8]| {
+            bytes += piece.len() as u64;
+            Ok(())
+        });
+        self.write_to(&BTreeMap::new(), &mut to)?;
+        to.finish()?;
+        Ok(bytes)
+    }
+
+    fn write_to(&self, begins: &BTreeMap<TenantId, ChainHead>, to: &mut dyn io::Write) -> io::Result<()> {
         let chains = (0..).map(TenantId).zip(self.replica.tenants()).map(|(number, tenant)| {
             // An arriving hash chain without records is listed like any other empty one.
             let has_records = tenant.head != self.replica.chain_begin(number);
@@ -108,18 +137,14 @@ impl Base {
             open: open.len() as u64,
             is_partial: self.is_partial,
         };
-        let mut new = NewBase::begin(files);
-        let mut to = new.writer();
-        write_part(&codec::encode(&header), &mut to)?;
+        write_part(&codec::encode(&header), to)?;
         for (tenant, statistics) in &self.models.statistics {
-            write_part(&[&tenant.0.to_be_bytes()[..], &statistics.encode()].concat(), &mut to)?;
+            write_part(&[&tenant.0.to_be_bytes()[..], &statistics.encode()].concat(), to)?;
         }
         for row in open {
-            write_part(&row.encode(), &mut to)?;
+            write_part(&row.encode(), to)?;
         }
-        self.replica.freeze().write_to(&mut to)?;
-        to.finish()?;
-        new.publish()
+        self.replica.freeze().write_to(to)
     }
 }
 

@@ -231,12 +231,12 @@ impl Executions {
     }
 
     /// Gives the execution that refers to one of `records` its own copy of the parameters, unless it ended before `cutoff`.
-    /// Returns whether it did.
+    /// Returns whether it needs one. Without `parameters`, nothing changes.
     pub(super) fn copy_parameters(
         &mut self,
         key: Key,
         records: RangeInclusive<u64>,
-        parameters: &Sealed,
+        parameters: Option<&Sealed>,
         cutoff: Timestamp,
         storage: &dyn Storage,
     ) -> Result<bool, Failure> {
@@ -254,6 +254,7 @@ impl Executions {
             return Ok(false);
         }
 
+        let Some(parameters) = parameters else { return Ok(true) };
         Arc::make_mut(&mut entry.row).set_parameters(parameters.clone());
         entry.parameters_record = None;
         self.put(entry);

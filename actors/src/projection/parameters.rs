@@ -78,6 +78,13 @@ pub(super) fn resolve(log: &EventLog, row: &mut Arc<ExecutionRow>) -> Result<boo
     Ok(true)
 }
 
+/// Whether copies are made, or only counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    Measure,
+    Copy,
+}
+
 /// Copies the parameters in a tenant's records `first..=last` into the rows that refer to them, and returns their
 /// bytes. A row that ended before `cutoff` expires with its events, unless its task has its own retention.
 pub(super) fn copy_into_rows(
@@ -85,6 +92,7 @@ pub(super) fn copy_into_rows(
     tenant: TenantId,
     (first, last): (u64, u64),
     cutoff: Timestamp,
+    pass: Pass,
 ) -> Result<u64, Failure> {
     let mut bytes = 0;
     for record in core.log.walk_from(tenant, first) {
@@ -104,7 +112,7 @@ pub(super) fn copy_into_rows(
                 && core.models.write().executions.copy_parameters(
                     (tenant, execution),
                     record.header.sequence..=record.header.sequence,
-                    parameters,
+                    (pass == Pass::Copy).then_some(parameters),
                     cutoff,
                     &*core.storage,
                 )?
@@ -125,7 +133,7 @@ pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Repli
     for tenant in core.log.heads().into_keys() {
         for extent in core.log.extents(tenant).into_iter().filter(|extent| extent.first <= pruned(tenant)) {
             let records = (extent.first, extent.last.min(pruned(tenant)));
-            if let Err(failure) = copy_into_rows(core, tenant, records, Timestamp::MIN) {
+            if let Err(failure) = copy_into_rows(core, tenant, records, Timestamp::MIN, Pass::Copy) {
                 tracing::warn!(%failure, "finished executions whose parameters were only in these events expire now");
             }
         }
@@ -140,7 +148,7 @@ pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Repli
         executions.copy_parameters(
             (open.tenant, open.id),
             records,
-            parameters,
+            Some(parameters),
             Timestamp::MIN,
             &*core.storage,
         )?;

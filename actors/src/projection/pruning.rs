@@ -2,6 +2,7 @@
 //! snapshot.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
@@ -11,7 +12,7 @@ use escapement_domain::timestamp::Timestamp;
 use super::base::Base;
 use super::core::Core;
 use super::handle::Projections;
-use super::parameters;
+use super::parameters::{self, Pass};
 use super::repair::blocking;
 use crate::event_log::ExpiredFiles;
 use crate::persistence::failure::Failure;
@@ -21,6 +22,10 @@ use crate::persistence::failure::Failure;
 const ROUND_COPIED_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
 /// A round also ends after this many times as many bytes of events, which bounds the work that a failure wastes.
 const ROUND_EVENTS_FACTOR: u64 = 128;
+/// Copied parameters are in the store's journal and in its leaves for a while, beside the leaves that they replace.
+const COPY_SPACE_FACTOR: u64 = 3;
+/// A compaction snapshot is measured before it is written, unless this many times the bytes that it replaces are free.
+const AMPLE_SPACE_FACTOR: u64 = 16;
 
 /// The result of pruning old events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,13 +120,19 @@ fn prepare_round(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<
     }
 
     let mut budget = ROUND_COPIED_BYTES.max(core.log.base().map_or(0, |base| base.bytes()));
-    for (tenant, instant) in before {
+    let mut is_last = true;
+    let mut copies = Vec::new();
+    let mut copied_bytes = 0;
+    'tenants: for (tenant, instant) in before {
         for files in core.log.older_than(*tenant, *instant)? {
             if budget == 0 {
-                return Ok(Round { old, is_last: false });
+                is_last = false;
+                break 'tenants;
             }
-            let copied =
-                parameters::copy_into_rows(core, *tenant, (files.first, files.last.sequence), *instant)?;
+            let records = (files.first, files.last.sequence);
+            let copied = parameters::copy_into_rows(core, *tenant, records, *instant, Pass::Measure)?;
+            copies.extend((copied > 0).then_some((*tenant, records, *instant)));
+            copied_bytes += copied;
             budget = budget.saturating_sub(copied + files.bytes / ROUND_EVENTS_FACTOR);
             let extend = |all: &mut ExpiredFiles| {
                 *all = ExpiredFiles { first: all.first, bytes: all.bytes + files.bytes, ..files }
@@ -129,7 +140,42 @@ fn prepare_round(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<
             old.entry(*tenant).and_modify(extend).or_insert(files);
         }
     }
-    Ok(Round { old, is_last: true })
+
+    check_space(core, &old, copied_bytes)?;
+    for (tenant, records, instant) in copies {
+        parameters::copy_into_rows(core, tenant, records, instant, Pass::Copy)?;
+    }
+    Ok(Round { old, is_last })
+}
+
+/// A round writes before it frees anything, and a node stops when its disk has no space left.
+fn check_space(
+    core: &Core,
+    old: &BTreeMap<TenantId, ExpiredFiles>,
+    copied_bytes: u64,
+) -> Result<(), Failure> {
+    let through = old.values().map(|old| old.log_index).max();
+    let Some((free, through)) = core.files.free_bytes().zip(through) else { return Ok(()) };
+
+    let mut written = COPY_SPACE_FACTOR * copied_bytes;
+    let replaced =
+        old.values().map(|old| old.bytes).sum::<u64>() + core.log.base().map_or(0, |it| it.bytes());
+    if !core.files.has_archive() && free < written + AMPLE_SPACE_FACTOR * replaced {
+        written += Base::through(&core.log, through)?.stored_bytes().map_err(Failure::Files)?;
+    }
+
+    // Running work keeps writing meanwhile.
+    let needed = written + written / 4;
+    if needed <= free {
+        return Ok(());
+    }
+    let reason = format!(
+        "pruning needs {} MiB of free disk space for the work that was open then, and {} MiB are free: enlarge the \
+         disk, or let queued jobs end",
+        needed.div_ceil(1 << 20),
+        free >> 20
+    );
+    Err(Failure::Files(io::Error::new(io::ErrorKind::StorageFull, reason)))
 }
 
 fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<PrunedEvents, Failure> {
@@ -148,12 +194,10 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
         prune_events.archived = bytes;
         return Ok(prune_events);
     }
-    let known = log.base();
-    if known.as_ref().is_some_and(|known| bytes < known.bytes()) {
+    if log.base().is_some_and(|known| bytes < known.bytes()) {
         return Ok(prune_events);
     }
-    let mut base = known.map_or_else(|| Ok(Base::default()), |known| Base::open(&known))?;
-    base.advance(log, through)?;
+    let base = Base::through(log, through)?;
     let begin = |tenant: TenantId| old.get(&tenant).map_or_else(|| log.begin(tenant), |old| old.last);
     let begins: BTreeMap<TenantId, ChainHead> =
         log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();

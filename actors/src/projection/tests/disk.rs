@@ -46,6 +46,7 @@ impl Cipher for Masking {
 
 #[derive(Clone, Default)]
 struct State {
+    free_bytes: Option<u64>,
     contents: Contents,
     steps: Vec<FileOperation>,
 }
@@ -111,7 +112,7 @@ impl FakeFiles {
                 step => step.apply(&mut contents),
             }
         }
-        Self(Mutex::new(State { contents, steps: Vec::new() }), self.1)
+        Self(Mutex::new(State { contents, steps: Vec::new(), free_bytes: None }), self.1)
     }
 
     /// Modifies files without recording an operation.
@@ -127,7 +128,17 @@ impl FakeFiles {
     }
 }
 
+impl FakeFiles {
+    pub(super) fn set_free_bytes(&self, bytes: u64) {
+        self.0.lock().free_bytes = Some(bytes);
+    }
+}
+
 impl Files for FakeFiles {
+    fn free_bytes(&self) -> Option<u64> {
+        self.0.lock().free_bytes
+    }
+
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
         let state = self.0.lock();
         let within = state.contents.iter().filter_map(|(path, bytes)| {

@@ -80,6 +80,14 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         projections.wait_complete().await.expect("folded");
         assert_readable(&projections, &kept);
         assert_readable(&projections, std::slice::from_ref(&expiring));
+
+        storage.files().set_free_bytes(100_000);
+        let refused = projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await;
+        assert_eq!(refused.expect_err("it cannot fit").to_io().kind(), std::io::ErrorKind::StorageFull);
+        assert!(!projections.core().models.read().executions.has_unwritten_copies());
+        assert_eq!(dump(&*storage, Tree::Executions).expect("memory"), rows);
+
+        storage.files().set_free_bytes(5_000_000);
         projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
         let first_open = projections.execution(ACME, kept[80].0).expect("readable").expect("kept");
         let first_record = projections.events(ACME, 0, 1, None, None).expect("readable").records.remove(0);

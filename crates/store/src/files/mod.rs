@@ -158,6 +158,14 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 impl Files for DiskFiles {
+    fn has_archive(&self) -> bool {
+        self.archive.is_some()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        rustix::fs::statvfs(&self.root).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
         let mut found = list_folder(&self.root.join(folder))?;
         if let Some(archive) = &self.archive {
