@@ -84,10 +84,14 @@ impl LiveRollups {
         live.is_flushing = false;
 
         let known = live.tasks.len();
-        live.tasks.entry(transition.task).or_default().change(transition);
+        let rollup = live.tasks.entry(transition.task).or_default();
+        // If the longest execution is retried, the second longest is not known.
+        let is_outdated =
+            rollup.longest.is_some_and(|it| it.id == transition.id && Some(it) != transition.finished);
+        rollup.change(transition);
         self.task_count += live.tasks.len() - known;
 
-        if live.tasks.len() > LIVE_ROLLUP_TASKS_MAX || self.task_count > ALL_TASKS_MAX {
+        if is_outdated || live.tasks.len() > LIVE_ROLLUP_TASKS_MAX || self.task_count > ALL_TASKS_MAX {
             self.task_count -= live.tasks.len();
             self.rollups.remove(&key);
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{Storage, Tree};
-use escapement_actors::projection::{ExecutionQuery, Failure, Projections, dump};
+use escapement_actors::projection::{ExecutionQuery, Failure, Projections, RollupCollector, dump};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{LoanEvent, LoanFact};
 use escapement_domain::event::Event;
@@ -284,7 +284,7 @@ impl World {
             if !is_intact {
                 continue;
             }
-            let mut query_results = match self.query_results(&projections) {
+            let mut query_results = match self.results_with_rollups(&projections).await {
                 Ok(query_results) => query_results,
                 Err(problem) => {
                     self.report_unless_injected(
@@ -336,6 +336,26 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Rollups must be equal whether they are live, cached or built from rows.
+    async fn results_with_rollups(
+        &self,
+        projections: &Projections,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        let mut results = self.query_results(projections)?;
+        let tenants = self.ledger.borrow().state().tenants().len();
+        for tenant in (0..).map(TenantId).take(tenants) {
+            let mut collector = RollupCollector::by_task(None);
+            projections.collect(tenant, (Timestamp(0), Timestamp(1 << 44)), &mut collector).await?;
+            results.extend(
+                collector
+                    .tasks
+                    .iter()
+                    .map(|(task, it)| (format!("rollup of {task} in {tenant:?}"), format!("{it:?}"))),
+            );
+        }
+        Ok(results)
     }
 
     /// Whether the event log matches the observed records.
@@ -401,18 +421,22 @@ impl World {
         let projections = Projections::start(Arc::default(), storage.clone(), files)
             .map_err(|failure| failure.to_string())?;
         projections.wait_complete().await.map_err(|failure| failure.to_string())?;
-        let mut query_results = self.query_results(&projections).map_err(|failure| failure.to_string())?;
+        let mut query_results =
+            self.results_with_rollups(&projections).await.map_err(|failure| failure.to_string())?;
         projections.stop().await.map_err(|error| error.to_string())?;
         query_results.extend(stored_records(&*storage).map_err(|error| error.to_string())?);
         Ok(query_results)
     }
 }
 
-/// Every record that is derived from the event log. Checkpoints are excluded.
+/// Every record that is derived from the event log. Checkpoints are excluded. So is the cache of rollups, whose contents depend on
+/// when a node stopped; they are compared through their queries.
 fn stored_records(storage: &dyn Storage) -> io::Result<BTreeMap<String, String>> {
     let mut stored_records = BTreeMap::new();
     for tree in Tree::DERIVED.into_iter().filter(|tree| *tree != Tree::Checkpoints) {
-        let records = dump(storage, tree)?.into_iter();
+        let records = dump(storage, tree)?
+            .into_iter()
+            .filter(|(key, _)| tree != Tree::Quarters || !key.starts_with(b"cache"));
         stored_records.extend(
             records.map(|(key, value)| (format!("{} {key:02x?}", tree.name()), format!("{value:02x?}"))),
         );
