@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
-use escapement_domain::event::Event;
+use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
@@ -57,7 +57,7 @@ impl FailureLog {
         Self { machine, clock, window: Window::default() }
     }
 
-    /// Logs the record if it ends an execution in failure.
+    /// Logs the record if it ends an execution in failure, or skips it for lack of memory.
     pub(super) fn observe(&mut self, Record { header, event, .. }: &Record) {
         let (task, execution, status, ended, cause) = match event {
             Event::TaskFailed { task, execution, ended, cause, .. } => {
@@ -67,6 +67,12 @@ impl FailureLog {
                 (*task, execution, "timed_out", ended.as_ref(), Some(cause.name()))
             }
             Event::TaskLost { task, execution, .. } => (*task, execution, "lost", None, None),
+            Event::TaskSkipped { task, execution, reason: SkipReason::MemoryFull(_), .. } => {
+                if self.admit(*task) {
+                    tracing::warn!(%task, %execution, "occurrence skipped: the memory limit is reached");
+                }
+                return;
+            }
             _ => return,
         };
         if !self.admit(task) {

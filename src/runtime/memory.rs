@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
+use escapement_domain::identifier::TenantId;
 use escapement_domain::memory::{FORMAT, MemoryRequest};
+use escapement_domain::replica::Replica;
 use escapement_node::assembly::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,12 +50,25 @@ pub(super) fn keep_limits_current(
                 }
             });
 
+            if request == Some(MemoryRequest::Review) {
+                machine.read(log_high_accounts);
+            }
             if let Some(request) = request
                 && let Err(error) = service.limit_service().submit_memory_request(id, request).await
             {
                 tracing::debug!(%error, "cannot update the memory limits; will retry");
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+fn log_high_accounts(state: &Replica) {
+    for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
+        let high =
+            state.high_account(Some(number)).filter(|it| !it.is_cluster || number == TenantId::CLUSTER);
+        if let Some(usage) = high {
+            tracing::warn!(tenant = &*tenant.name, %usage, "memory use has reached 80 % of its limit");
         }
     }
 }

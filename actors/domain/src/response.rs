@@ -473,7 +473,9 @@ pub enum Rejection {
         since: Since<23>,
     },
     /// A memory limit is reached. The request may be repeated with the same idempotency key.
-    #[error("the memory limit is reached: {0}; retry when work has ended, or see `escapement quota memory`")]
+    #[error(
+        "{0} of memory; new work is accepted again when other work has ended (`escapement quota memory`)"
+    )]
     MemoryFull(crate::memory::MemoryPressure, Since<24>),
 }
 

@@ -66,6 +66,9 @@ impl Problem {
     /// Returns advice on what to do next, if any.
     pub fn advice(&self) -> Option<&'static str> {
         Some(match self.status {
+            422 if self.code == "quota_reached" => {
+                "send it again when the usage is lower, or have the limit raised"
+            }
             400 | 422 if self.errors.is_empty() => "correct it and send it again",
             400 | 422 => "correct the fields named above and send it again",
             401 => {

@@ -20,6 +20,7 @@ use crate::planted::{self, Bug};
 use crate::quota::{Quota, QuotaRequest};
 use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
+use crate::task::rules::Timing;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
@@ -184,8 +185,9 @@ impl ApplyContext<'_> {
         if self.check_open_quota(task.tenant).is_err() {
             return task_rules::skip_run(events, next, SkipReason::QuotaReached { since: Since });
         }
-        // The steps of a chain continue work that was accepted, and so do the listeners of an event, within bounds.
+        // A one-off task and the steps of a chain are work that was accepted, and so are the listeners of an event, within bounds.
         let is_full = |event: &Event| match event {
+            _ if matches!(task.rules.timing, Timing::Once { .. }) => false,
             Event::TaskScheduled {
                 occurrence: Occurrence::After { .. } | Occurrence::Joined { .. }, ..
             } => false,

@@ -4,7 +4,7 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_client::table::Table;
+use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::memory::{MemoryUsage, in_mebibytes};
 use escapement_responses::limits::memory::MemoryStatus;
@@ -65,10 +65,18 @@ fn usage(used: u64, limit: Option<u64>) -> String {
     in_mebibytes(used) + &limit.map(|limit| format!(" of {}", in_mebibytes(limit))).unwrap_or_default()
 }
 
-/// One line about all tenants together.
+/// One line about the largest visible account, and all tenants together.
 pub(crate) fn summary(memory: &MemoryStatus) -> String {
-    let mode = if memory.enforced { "" } else { "; the limit is not enforced" };
-    format!("memory: {}{mode}\n", usage(memory.used_bytes, memory.cluster_bytes))
+    let mut line = "memory: ".to_owned();
+    if let Some(largest) = memory.accounts.first() {
+        line += &format!(
+            "{} holds {}, ",
+            visible(&largest.tenant),
+            usage(largest.used_bytes, memory.tenant_bytes)
+        );
+    }
+    let mode = if memory.enforced { "" } else { "; the limits are not enforced" };
+    format!("{line}all tenants {}{mode}\n", usage(memory.used_bytes, memory.cluster_bytes))
 }
 
 fn table(memory: &MemoryStatus, _: Zone) -> String {

@@ -43,6 +43,11 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
         waits.insert(0, Wait::of_task("owner_disabled", detail));
     }
+    if let Some(pressure) = replica.full_account(Some(task.tenant)) {
+        let detail =
+            format!("{pressure} of memory: new starts are refused, and recurring occurrences are skipped");
+        waits.insert(0, Wait::of_task("quota", detail));
+    }
     waits.extend(of_timers(task, replica));
     let with_steps = |id: &ExecutionId| {
         std::iter::once(*id).chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
@@ -93,8 +98,7 @@ fn missing_offer(task: &Task, replica: &Replica) -> Option<Wait> {
     })
 }
 
-const THROTTLED_RUN: &str =
-    "further steps wait: the tenant is at its quota of open executions, or at the limit on open steps";
+const THROTTLED_RUN: &str = "further steps wait: the tenant is at its quota of open executions, at the limit on open steps, or beyond its memory limit";
 
 fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
     match (task.phase(), next) {

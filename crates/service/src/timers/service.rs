@@ -103,6 +103,7 @@ impl<'a> TimerService<'a> {
             .await
             .map_err(invalid)?;
         let (total, mut replaced) = (timers.len(), 0);
+        let mut set = 0;
         let mut of_part = caller.clone();
         for (number, part) in parts(timers).into_iter().enumerate() {
             if let Some(Idempotency { key, digest }) = caller.idempotency.as_ref().filter(|_| number > 0) {
@@ -110,7 +111,22 @@ impl<'a> TimerService<'a> {
                 of_part.idempotency =
                     Some(Idempotency { key: format!("{key}\n{number}").into(), digest: *digest });
             }
-            replaced += self.submit(&of_part, task, part).await?.replaced as usize;
+            let count = part.len();
+            let response =
+                self.submit(&of_part, task, part).await.map_err(|error| match error {
+                    // The pointer tells the caller that the earlier timers are set.
+                    ServiceError::Rejected(
+                        cause @ (Rejection::MemoryFull(..) | Rejection::TooMany { .. }),
+                    ) if set > 0 => Rejection::ChangeRefused {
+                        pointer: format!("/{set}").into(),
+                        cause: Box::new(cause),
+                        since: Since,
+                    }
+                    .into(),
+                    error => error,
+                })?;
+            replaced += response.replaced as usize;
+            set += count;
         }
         Ok(TimerCounts { created: total - replaced, replaced })
     }

@@ -194,3 +194,13 @@ fn the_key_of_a_lease_outlives_its_command_only_while_an_attempt_is_held() {
     pass_minutes(&mut world, 11);
     assert!(world.replica.window().is_empty());
 }
+
+#[test]
+fn a_one_off_task_runs_although_the_account_is_full() {
+    let mut world = world_from(FORMAT);
+    let trigger = Trigger::Once { at: Timestamp(1_000_500), if_past: crate::task::trigger::IfPast::Run };
+    let task = world.create(2, &Definition { trigger, ..job() }, Some(1_000_500));
+    fill(&mut world, "acme");
+    world.now = 1_000_500;
+    assert_eq!(world.fire(task, 1_000_500, None), (1, 0, 0));
+}
