@@ -30,6 +30,7 @@ pub(crate) mod loans;
 mod losses;
 mod lost;
 mod matching;
+mod memory;
 pub mod monitored;
 pub(crate) mod notified;
 mod opened_rules;
@@ -117,7 +118,10 @@ pub struct Judgement {
 /// Checks a run against all invariants.
 #[must_use]
 pub fn judge(evidence: &Evidence) -> Judgement {
-    judge_except(evidence, &[])
+    let mut judgement = judge_except(evidence, &[]);
+    let found = memory::check(evidence, &TaskHistories::new());
+    judgement.violations.extend(found.into_iter().map(|detail| Violation { invariant: "memory", detail }));
+    judgement
 }
 
 fn judge_except(evidence: &Evidence, excluded: &[&str]) -> Judgement {

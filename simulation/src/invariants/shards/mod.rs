@@ -15,11 +15,12 @@ use escapement_domain::shard::{ShardEvent, ShardFact, original_of};
 pub(crate) use self::stitching::stitch_notifications;
 use self::stitching::{MergedLog, owner, stitch};
 use super::task_history::TaskHistories;
-use super::{Check, Judgement, chain, fold, judge_except, linearizable};
+use super::{Check, Judgement, chain, fold, judge_except, linearizable, memory};
 use crate::evidence::{Evidence, Violation};
 use crate::shards::{LeaderLoss, NAMES, ShardEvidence};
 
-const PER_CLUSTER: [(&str, Check); 2] = [("chain", chain::check), ("fold", fold::check)];
+const PER_CLUSTER: [(&str, Check); 3] =
+    [("chain", chain::check), ("fold", fold::check), ("memory", memory::check)];
 
 /// Checks a run, and returns its stitched history with the result.
 pub(crate) fn judge(both: &ShardEvidence) -> (Evidence, Judgement) {

@@ -13,7 +13,6 @@
 
 mod calls;
 mod coverage;
-mod memory;
 mod model;
 mod quota;
 mod test_history;
@@ -62,17 +61,12 @@ fn ensure(holds: bool, invariant: &'static str, otherwise: impl FnOnce() -> Stri
 pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
     let mut checker = Checker::default();
     let mut quotas = quota::QuotaChecker::default();
-    let mut memory = memory::MemoryChecker::default();
     let mut calls = calls::CallChecker::default();
     let mut history = test_history::HistoryChecker::default();
     let mut found = Vec::new();
     for record in &evidence.records {
-        if let Err((invariant, why)) = checker
-            .read(record)
-            .and(quotas.read(record))
-            .and(memory.read(record))
-            .and(calls.read(record))
-            .and(history.read(record))
+        if let Err((invariant, why)) =
+            checker.read(record).and(quotas.read(record)).and(calls.read(record)).and(history.read(record))
         {
             let (name, sequence) = (record.event.name(), record.header.sequence);
             found.push(Violation { invariant, detail: format!("{name} in record {sequence}: {why}") });
