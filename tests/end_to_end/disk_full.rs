@@ -48,9 +48,11 @@ impl SmallDisk {
         format!("/proc/{}/root{}/{name}", self.holder.id(), self.mount_point.path().display()).into()
     }
 
+    /// Leaves out sled's file, whose first segment is as large as all rows of this test.
     fn bytes_in(&self, directory: &str) -> u64 {
         let entries = fs::read_dir(self.path("data").join(directory)).expect("a directory");
-        entries.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum()
+        let files = entries.flatten().filter(|entry| entry.file_name() != "db");
+        files.filter_map(|entry| Some(entry.metadata().ok()?.len())).sum()
     }
 
     fn fill(&self) {

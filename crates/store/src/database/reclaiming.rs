@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use escapement_actors::ports::Tree;
@@ -31,6 +31,8 @@ const RELEASED_BYTES_MAX: u64 = 64 << 20;
 const RELEASED_PART: u64 = 16;
 /// The pause between passes, as a multiple of the time that reading the index took.
 const PAUSE_FACTOR: u32 = 20;
+/// This much of that time needs no pause. A pass that is put off waits for the next merge.
+const UNPACED_TIME: Duration = Duration::from_millis(100);
 /// A file is emptied if at most this share of it is in use.
 const USED_PERCENT_MAX: u64 = 80;
 /// Bytes of leaves that one pass moves. Merges wait for it.
@@ -109,7 +111,7 @@ impl Database {
             }
             Ok(())
         })?;
-        let paused_until = Some(began + began.elapsed() * PAUSE_FACTOR);
+        let paused_until = Some(began + began.elapsed().saturating_sub(UNPACED_TIME) * PAUSE_FACTOR);
 
         let mut is_done = self.empty_sparse_files(&usage)?;
         is_done &= self.compact_index(&usage)?;
