@@ -9,6 +9,7 @@ use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
+use crate::task::decide::OpenExecutions;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -23,6 +24,17 @@ struct Source {
     version: u32,
     rules: Arc<Rules>,
     definition: Sealed,
+}
+
+/// Lets an execution share the strings that it has in common with the newest one, as the jobs of a backlog do.
+pub(super) fn share_names(execution: &mut Execution, others: &OpenExecutions) {
+    let Some((_, newest)) = others.last_key_value() else { return };
+    if execution.requested_by == newest.requested_by {
+        execution.requested_by.clone_from(&newest.requested_by);
+    }
+    if execution.correlation_id == newest.correlation_id {
+        execution.correlation_id = newest.correlation_id.clone();
+    }
 }
 
 impl Replica {
@@ -106,6 +118,7 @@ impl Replica {
             }
             _ => {}
         }
+        share_names(&mut execution, &self.executions);
         if execution.stage == Stage::Queued {
             self.queue.push(&execution);
         }

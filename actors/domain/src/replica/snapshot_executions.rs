@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::opening::share_names;
 use super::slots::Slots;
 use super::snapshot::SnapshotError;
 use super::snapshot_parts::{BOUNDED_PARTS_SINCE, PartWriter, read_part};
@@ -155,6 +156,7 @@ pub(super) fn read_executions(
             expected.note(&open);
         }
 
+        share_names(&mut open, &all);
         if !planted::has(Bug::ForgetfulSnapshot) {
             all.insert(open.id, Arc::new(open));
         }
