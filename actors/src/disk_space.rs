@@ -19,8 +19,10 @@ const CACHE_TTL: Duration = Duration::from_millis(250);
 /// The default reserve for running work: this many bytes, but at most this fraction of the disk.
 pub const RESERVE_BYTES: u64 = 256 << 20;
 const RESERVE_PART: u64 = 10;
-/// The default reserve grows by this many times the state, which snapshots and pruning write before they free anything.
-const STATE_COPIES: u64 = 6;
+/// The default reserve grows by this many times the state, which pruning writes before it frees anything, but at most
+/// by this fraction of the disk.
+const STATE_COPIES: u64 = 4;
+const STATE_PART: u64 = 2;
 /// The warning threshold: this many reserves or this fraction of the disk, whichever is larger. The fraction
 /// is capped at this many bytes.
 const WARNING_RESERVES: u64 = 4;
@@ -90,10 +92,15 @@ impl DiskSpaceWatch {
         match self.disk.space() {
             Ok(space) => {
                 let before = reading.level;
-                let reserve = self.reserve.unwrap_or_else(|| reserve_of(space, reading.state_bytes));
-                reading.level = classify(space, reserve, before);
+                let reserve = self.reserve.unwrap_or(RESERVE_BYTES.min(space.size / RESERVE_PART));
+                let for_pruning = match self.reserve {
+                    Some(_) => 0,
+                    None => (STATE_COPIES * reading.state_bytes).min(space.size / STATE_PART),
+                };
+                let usable = Space { free: space.free.saturating_sub(for_pruning), ..space };
+                reading.level = classify(usable, reserve, before);
                 if reading.level != before {
-                    log_level_change(reading.level, space, reserve);
+                    log_level_change(reading.level, space, reserve + for_pruning);
                 }
             }
             // Free space is unknown. Writes will fail if the disk is full.
@@ -106,10 +113,6 @@ impl DiskSpaceWatch {
     pub fn is_exhausted(&self) -> bool {
         self.level() == Level::Exhausted
     }
-}
-
-fn reserve_of(space: Space, state_bytes: u64) -> u64 {
-    (RESERVE_BYTES + STATE_COPIES * state_bytes).min(space.size / RESERVE_PART)
 }
 
 /// Hysteresis: a level improves only when free space is a quarter above its threshold.
@@ -194,6 +197,16 @@ mod tests {
             watch.level()
         });
         assert_eq!(levels.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn the_default_reserve_has_room_to_prune_a_backlog() {
+        let disk = Arc::new(FakeDisk { free_mib: AtomicU64::new(299), readings: AtomicU64::new(0) });
+        let watch = DiskSpaceWatch::new(disk.clone(), disk, None);
+        watch.set_state_bytes(49 * MIB);
+        assert_eq!(watch.level(), Level::Scarce);
+        watch.set_state_bytes(50 * MIB);
+        assert_eq!(watch.level(), Level::Exhausted);
     }
 
     #[test]

@@ -43,10 +43,7 @@ pub(super) struct Base {
 impl Base {
     /// Reads a compaction snapshot.
     pub(super) fn open(stored: &StoredBase) -> Result<Self, Failure> {
-        let mut contents = stored.contents();
-        let header = BaseHeader::read(&mut contents).map_err(Failure::Files)?;
-        let models = read_models(&header, &mut contents)?;
-        let replica = Replica::restore(&mut contents).map_err(|error| corrupt(&error))?;
+        let (header, models, replica) = read_whole(&mut stored.contents())?;
         Ok(Self { log_index: header.log_index, replica, models, is_partial: header.is_partial })
     }
 
@@ -142,7 +139,7 @@ impl Base {
             write_part(&[&tenant.0.to_be_bytes()[..], &statistics.encode()].concat(), to)?;
         }
         for row in open {
-            write_part(&row.encode(), to)?;
+            write_part(&row.encode_beside(&self.replica), to)?;
         }
         self.replica.freeze().write_to(to)
     }
@@ -153,16 +150,12 @@ impl Base {
 /// # Errors
 /// [`Failure::Files`] if it is unreadable or invalid.
 pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, Replica), Failure> {
-    let header = BaseHeader::read(from).map_err(Failure::Files)?;
-    read_models(&header, from)?;
-    Ok((header, Replica::restore(from).map_err(|error| corrupt(&error))?))
+    read_whole(from).map(|(header, _, replica)| (header, replica))
 }
 
 /// The executions that are open in a compaction snapshot.
 pub(super) fn open_executions(stored: &StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure> {
-    let mut contents = stored.contents();
-    let header = BaseHeader::read(&mut contents).map_err(Failure::Files)?;
-    Ok(read_models(&header, &mut contents)?.executions.all().collect())
+    Ok(Base::open(stored)?.models.executions.all().collect())
 }
 
 /// Decodes a whole compaction snapshot in order to verify it, and returns its header.
@@ -170,7 +163,8 @@ pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
     read_base(from).map(|(header, _)| header).map_err(|failure| failure.to_io())
 }
 
-fn read_models(header: &BaseHeader, from: &mut dyn Read) -> Result<Models, Failure> {
+fn read_whole(from: &mut dyn Read) -> Result<(BaseHeader, Models, Replica), Failure> {
+    let header = BaseHeader::read(from).map_err(Failure::Files)?;
     let mut statistics = BTreeMap::new();
     for _ in 0..header.statistics {
         let part = read_part(from).map_err(Failure::Files)?;
@@ -184,6 +178,10 @@ fn read_models(header: &BaseHeader, from: &mut dyn Read) -> Result<Models, Failu
         let part = read_part(from).map_err(Failure::Files)?;
         open.push(ExecutionRow::decode(&part).map_err(|error| corrupt(&error))?);
     }
+
+    let replica = Replica::restore(from).map_err(|error| corrupt(&error))?;
+    open.iter_mut().for_each(|row| row.complete_from(&replica));
+
     let chains = (0..).map(TenantId).zip(&header.chains).filter(|(_, chain)| chain.head.sequence > 0);
     let folded = chains.map(|(tenant, chain)| {
         (
@@ -191,7 +189,8 @@ fn read_models(header: &BaseHeader, from: &mut dyn Read) -> Result<Models, Failu
             Checkpoint { sequence: chain.head.sequence, log_index: header.log_index, deferred_since: None },
         )
     });
-    Ok(Models::starting_at(folded.collect(), statistics, open))
+    let models = Models::starting_at(folded.collect(), statistics, open);
+    Ok((header, models, replica))
 }
 
 fn corrupt(error: &dyn std::fmt::Display) -> Failure {

@@ -38,6 +38,8 @@ pub(super) struct Core {
     pub(super) complete: watch::Sender<bool>,
     /// Whether the pipeline cannot build the models until a damaged file is repaired.
     pub(super) waits_for_repair: watch::Sender<bool>,
+    /// Why the last attempt to prune events failed.
+    pub(super) pruning_failure: Mutex<Option<String>>,
     pub(super) failed: watch::Sender<Option<Arc<Failure>>>,
     pub(super) stopping: CancellationToken,
 }
@@ -97,6 +99,7 @@ impl Core {
             cache: Mutex::new(()),
             output: output.map_err(Failure::Files)?,
             waits_for_repair: watch::Sender::new(false),
+            pruning_failure: Mutex::default(),
             history: OnceLock::new(),
             folded: watch::Sender::new(0),
             awaited: watch::Sender::new(0),

@@ -3,9 +3,11 @@
 //! A reference is an envelope with a scheme of its own, and is resolved when a row is handed out. Before events
 //! are pruned or archived, the rows that outlive them get their own copy of the parameters.
 //!
-//! Invariant: a compaction snapshot contains no reference, because its rows never pass through the storage.
+//! Invariant: a compaction snapshot refers to no record, because its rows never pass through the storage. They leave out
+//! the parameters that its state has.
 
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,13 +20,20 @@ use escapement_domain::timestamp::Timestamp;
 
 use super::core::Core;
 use super::execution::ExecutionRow;
+use super::executions::decode;
 use crate::event_log::{BaseHeader, EventLog};
 use crate::persistence::failure::Failure;
+use crate::persistence::keys;
+use crate::ports::Tree;
 
 /// The scheme of an envelope that holds the sequence of a record.
 const REFERENCE: u8 = u8::MAX;
 /// Shorter parameters stay in the row, because a reference would save too little for a second read.
 const REFERRED_BYTES_MIN: usize = 32;
+/// The usual size of a row without parameters. A copy writes the row again.
+const ROW_BYTES: u64 = 200;
+/// Rows that are read at once.
+const SCAN_BATCH: usize = 1_024;
 /// How often to check whether copied parameters were written.
 const WRITE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -44,10 +53,49 @@ pub(super) fn reference_to(record: &Record) -> Option<NonZeroU64> {
     parameters_in(record).and(NonZeroU64::new(record.header.sequence))
 }
 
+/// A reference to no record.
+fn absent() -> Sealed {
+    Sealed::encrypted(REFERENCE, 0, Vec::new())
+}
+
 impl ExecutionRow {
+    /// Whether it had parameters that this node cannot read, because the event file that held them was damaged.
+    #[must_use]
+    pub fn lacks_parameters(&self) -> bool {
+        matches!(self.parameters().and_then(Sealed::ciphertext), Some((REFERENCE, ..)))
+    }
+
+    fn parameters(&self) -> Option<&Sealed> {
+        self.binding.as_ref()?.parameters.as_ref()
+    }
+
+    fn parameters_in_state<'s>(&self, state: &'s Replica) -> Option<&'s Sealed> {
+        state.executions().get(&self.id)?.binding.as_ref()?.parameters.as_ref()
+    }
+
+    /// Encodes it for a compaction snapshot that also holds `state`.
+    pub(super) fn encode_beside(&self, state: &Replica) -> Vec<u8> {
+        let is_repeated = self.parameters().is_some() && self.parameters() == self.parameters_in_state(state);
+        if !is_repeated || state.format() < escapement_domain::memory::FORMAT {
+            return self.encode();
+        }
+        let mut row = self.clone();
+        row.set_parameters(absent());
+        row.encode()
+    }
+
+    /// Restores what [`Self::encode_beside`] left out.
+    pub(super) fn complete_from(&mut self, state: &Replica) {
+        if self.lacks_parameters()
+            && let Some(parameters) = self.parameters_in_state(state)
+        {
+            self.set_parameters(parameters.clone());
+        }
+    }
+
     /// The record that has its parameters, if it does not have them itself.
     pub(super) fn parameters_record(&self) -> Option<NonZeroU64> {
-        let (REFERENCE, _, sequence) = self.binding.as_ref()?.parameters.as_ref()?.ciphertext()? else {
+        let (REFERENCE, _, sequence) = self.parameters()?.ciphertext()? else {
             return None;
         };
         NonZeroU64::new(u64::from_be_bytes(sequence.try_into().ok()?))
@@ -117,7 +165,7 @@ pub(super) fn copy_into_rows(
                     &*core.storage,
                 )?
             {
-                bytes += parameters.size() as u64;
+                bytes += ROW_BYTES + parameters.size() as u64;
             }
         }
         if record.header.sequence >= last {
@@ -130,11 +178,16 @@ pub(super) fn copy_into_rows(
 /// Makes the rows independent of the events that a peer's compaction snapshot is about to replace. `state` is the snapshot's.
 pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Replica) -> Result<(), Failure> {
     let pruned = |tenant| header.chain(tenant).0.sequence;
+    let erased = |tenant| {
+        core.machine.read(|now| now.deletions().get(&tenant).map_or(0, |deletion| deletion.sequence))
+    };
+    let mut unreadable = Vec::new();
     for tenant in core.log.heads().into_keys() {
         for extent in core.log.extents(tenant).into_iter().filter(|extent| extent.first <= pruned(tenant)) {
             let records = (extent.first, extent.last.min(pruned(tenant)));
             if let Err(failure) = copy_into_rows(core, tenant, records, Timestamp::MIN, Pass::Copy) {
-                tracing::warn!(%failure, "finished executions whose parameters were only in these events expire now");
+                tracing::warn!(%failure, "finished executions lose the parameters that were only in these events");
+                unreadable.push((tenant, records.0.max(erased(tenant))..=records.1));
             }
         }
     }
@@ -142,8 +195,7 @@ pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Repli
     // The snapshot has the parameters of open executions, also of those in an unreadable file.
     for open in state.executions().values() {
         let Some(parameters) = open.binding.as_ref().and_then(|it| it.parameters.as_ref()) else { continue };
-        let erased = core.machine.read(|now| now.deletions().get(&open.tenant).map_or(0, |it| it.sequence));
-        let records = erased..=pruned(open.tenant);
+        let records = erased(open.tenant)..=pruned(open.tenant);
         let executions = &mut core.models.write().executions;
         executions.copy_parameters(
             (open.tenant, open.id),
@@ -153,7 +205,33 @@ pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Repli
             &*core.storage,
         )?;
     }
-    Ok(())
+
+    unreadable.into_iter().try_for_each(|(tenant, records)| mark_lost(core, tenant, &records))
+}
+
+/// Keeps the rows that still refer to `records`, without their parameters. They would count as expired otherwise.
+fn mark_lost(core: &Core, tenant: TenantId, records: &RangeInclusive<u64>) -> Result<(), Failure> {
+    let mut from = keys::scope(tenant);
+    let to = keys::end_of(keys::scope(tenant));
+    loop {
+        let pairs = core.storage.scan(Tree::Executions, &from, &to, SCAN_BATCH, false)?;
+        let Some((last, _)) = pairs.last() else { return Ok(()) };
+        from.clone_from(last);
+        from.push(0);
+
+        for (_, bytes) in pairs {
+            let row = decode(&bytes)?;
+            if row.parameters_record().is_some_and(|sequence| records.contains(&sequence.get())) {
+                core.models.write().executions.copy_parameters(
+                    (tenant, row.id),
+                    records.clone(),
+                    Some(&absent()),
+                    Timestamp::MIN,
+                    &*core.storage,
+                )?;
+            }
+        }
+    }
 }
 
 /// Resolves when all copies are durable. The pipeline writes them, so that no write in flight can undo them.

@@ -22,8 +22,8 @@ use crate::persistence::failure::Failure;
 const ROUND_COPIED_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
 /// A round also ends after this many times as many bytes of events, which bounds the work that a failure wastes.
 const ROUND_EVENTS_FACTOR: u64 = 128;
-/// Copied parameters are in the store's journal and in its leaves for a while, beside the leaves that they replace.
-const COPY_SPACE_FACTOR: u64 = 3;
+/// Copied parameters are in the store's journal and in its leaves for a while.
+const COPY_SPACE_FACTOR: u64 = 2;
 /// A compaction snapshot is measured before it is written, unless this many times the bytes that it replaces are free.
 const AMPLE_SPACE_FACTOR: u64 = 16;
 
@@ -75,8 +75,28 @@ impl Projections {
     /// [`Failure`] if events cannot be read, or files cannot be written or removed.
     #[boxed]
     pub async fn prune_events(&self, before: BTreeMap<TenantId, Timestamp>) -> Result<PrunedEvents, Failure> {
+        let pruned = self.prune_in_rounds(before).await;
+        *self.core().pruning_failure.lock() = pruned.as_ref().err().map(|failure| match failure {
+            Failure::Files(error) => error.to_string(),
+            other => other.to_string(),
+        });
+        pruned
+    }
+
+    /// What an operator must know about this node's history: damage, and why old events could not be pruned.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.log().damage().warnings();
+        let failure = self.core().pruning_failure.lock();
+        warnings.extend(failure.iter().map(|reason| format!("cannot prune old events: {reason}")));
+        warnings
+    }
+
+    async fn prune_in_rounds(
+        &self,
+        mut before: BTreeMap<TenantId, Timestamp>,
+    ) -> Result<PrunedEvents, Failure> {
         let mut all = PrunedEvents::default();
-        let mut before = before;
         loop {
             let cutoffs = before.clone();
             let Round { old, is_last } = self.behind(move |core| prepare_round(core, &cutoffs)).await?;
@@ -114,12 +134,26 @@ struct Round {
 
 /// Selects expired files, and makes the rows independent of them.
 fn prepare_round(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<Round, Failure> {
+    let budget = ROUND_COPIED_BYTES.max(core.log.base().map_or(0, |base| base.bytes()));
+    match prepare_within(core, before, budget) {
+        // The round may have ended within a backlog that drained before the cutoff.
+        Err(Failure::Files(error)) if error.kind() == io::ErrorKind::StorageFull => {
+            prepare_within(core, before, u64::MAX)
+        }
+        outcome => outcome,
+    }
+}
+
+fn prepare_within(
+    core: &Core,
+    before: &BTreeMap<TenantId, Timestamp>,
+    mut budget: u64,
+) -> Result<Round, Failure> {
     let mut old = BTreeMap::<TenantId, ExpiredFiles>::new();
     if !*core.complete.borrow() {
         return Ok(Round { old, is_last: true });
     }
 
-    let mut budget = ROUND_COPIED_BYTES.max(core.log.base().map_or(0, |base| base.bytes()));
     let mut is_last = true;
     let mut copies = Vec::new();
     let mut copied_bytes = 0;

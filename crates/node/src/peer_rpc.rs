@@ -129,9 +129,7 @@ impl PeerService for PeerRpcHandler {
                     Reply::Callback(callbacks.handle_callback(execution, token, message), machine.applied())
                 }
                 PeerRequest::History { wanted } => Reply::History(HistoryStatus::here(&projections, wanted)),
-                PeerRequest::Damage { since } => {
-                    Reply::Damage { warnings: projections.log().damage().warnings(), since }
-                }
+                PeerRequest::Damage { since } => Reply::Damage { warnings: projections.warnings(), since },
                 PeerRequest::Disk { .. } => Reply::Disk(DiskStatus::of(&disk_space)),
                 PeerRequest::Format { since } => Reply::Format { newest: newest_format, since },
                 PeerRequest::MasterKeys { since } => Reply::MasterKeys { keys: vault.key_ids(), since },

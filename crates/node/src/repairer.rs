@@ -78,7 +78,7 @@ pub(crate) async fn check_ends(
     Err(AssemblyError::DamagedEvents(refusal(&missing)))
 }
 
-/// The warnings of every member about damaged data.
+/// The warnings of every member about damaged data and failed pruning.
 pub(crate) async fn damage_warnings(
     transport: &dyn Transport,
     projections: &Projections,
@@ -87,7 +87,7 @@ pub(crate) async fn damage_warnings(
 ) -> Vec<String> {
     let queries = members.into_iter().map(|node| async move {
         let warnings = if node == here {
-            projections.log().damage().warnings()
+            projections.warnings()
         } else {
             match (PeerRequest::Damage { since: Since }).send(transport, node, PEER_TIMEOUT).await {
                 Some(Reply::Damage { warnings, .. }) => warnings,

@@ -86,9 +86,20 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         assert_eq!(refused.expect_err("it cannot fit").to_io().kind(), std::io::ErrorKind::StorageFull);
         assert!(!projections.core().models.read().executions.has_unwritten_copies());
         assert_eq!(dump(&*storage, Tree::Executions).expect("memory"), rows);
+        assert_eq!(projections.warnings().len(), 1);
 
         storage.files().set_free_bytes(5_000_000);
         projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
+        assert!(projections.warnings().is_empty());
+        let base = projections.log().base().expect("a compaction snapshot");
+        let open_then = crate::projection::base::open_executions(&base).expect("readable");
+        assert!(base.bytes() < (open_then.len() * expiring.1.size() * 3 / 2) as u64, "it has them once");
+        for row in open_then {
+            assert!(kept.contains(&(
+                row.id,
+                row.binding.as_ref().and_then(|it| it.parameters.clone()).expect("some")
+            )));
+        }
         let first_open = projections.execution(ACME, kept[80].0).expect("readable").expect("kept");
         let first_record = projections.events(ACME, 0, 1, None, None).expect("readable").records.remove(0);
         assert!(first_record.header.log_index > first_open.log_index, "pruning went on for several rounds");
@@ -102,6 +113,15 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
 
 #[test]
 fn a_repair_from_a_peer_that_has_pruned_further_keeps_the_executions() {
+    check_repair(false);
+}
+
+#[test]
+fn executions_stay_without_their_parameters_if_no_copy_is_left() {
+    check_repair(true);
+}
+
+fn check_repair(is_first_file_lost: bool) {
     local(async {
         let [storage, peers] = [(); 2].map(|()| Arc::new(FakeStorage::default()));
         let mut world = World::default();
@@ -127,11 +147,24 @@ fn a_repair_from_a_peer_that_has_pruned_further_keeps_the_executions() {
             }
         }
         peer.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
+        projections.stop().await.expect("written");
+        let projections = open(&world, &storage);
+        projections.wait_complete().await.expect("folded");
+        if is_first_file_lost {
+            let first = projections.log().extents(ACME).remove(0);
+            crate::ports::Files::remove(&*storage.files(), &first.file).expect("removed");
+        }
 
         let history = super::pruning::Peer(crate::event_log::EventLog::open(peers.files()).expect("opens"));
         projections.repair(DamagedPart::Base, Some(&history)).await.expect("repaired");
         assert!(projections.log().begin(ACME).sequence > 0);
         projections.stop().await.expect("written");
-        assert_readable(&open(&world, &storage), &jobs);
+
+        let projections = open(&world, &storage);
+        let (lost, whole) = jobs.split_at(if is_first_file_lost { 40 } else { 0 });
+        assert_readable(&projections, whole);
+        for (id, _) in lost {
+            assert!(projections.execution(ACME, *id).expect("readable").expect("kept").lacks_parameters());
+        }
     });
 }

@@ -116,6 +116,13 @@ impl<'a> AlertService<'a> {
         (!writers.is_empty()).then(|| format!("disk space is low{writers}"))
     }
 
+    /// The status warning for a full disk on which a legal hold prevents pruning.
+    pub(crate) fn held_disk_warning(self, status: &ClusterStatus) -> Option<String> {
+        status.nodes.iter().find(|node| node.disk.is_some_and(|disk| disk.level == Level::Exhausted))?;
+        let is_held = self.deps.machine.read(|state| !state.legal_holds().is_empty());
+        is_held.then(|| "a legal hold keeps its tenant's events and all output from being pruned".into())
+    }
+
     /// Only a rule can raise an alert. While a disk is filling, this adds one to each tenant that has a notification
     /// and no such rule of its own, and it deletes the rule once its alert is settled.
     async fn update_automatic_rules(self, status: &ClusterStatus) {

@@ -354,7 +354,7 @@ impl<'a> ExecutionService<'a> {
             run: self.workflow_service().recalled_run_of(caller, &row, as_of).await?.map(Box::new),
             skip: self.workflow_service().recalled_skip(&row, is_forced),
             workflow: self.workflow_service().recalled_workflow(caller, &row, None).await?,
-            ..reopening(&row, as_of)
+            ..reopening(&row, as_of)?
         };
         let committed = self
             .execute(caller, Intent::OfTask(reopening.task, Request::RetryExecution(Box::new(reopening))))
@@ -462,8 +462,16 @@ pub(crate) fn is_end_of_attempt(place: OutputCursor) -> bool {
 }
 
 /// Builds a retry request from an execution's row as of a log index, without its cause or run.
-pub(crate) fn reopening(row: &ExecutionRow, as_of: u64) -> Reopening {
-    Reopening {
+pub(crate) fn reopening(row: &ExecutionRow, as_of: u64) -> Result<Reopening, ServiceError> {
+    if row.lacks_parameters() {
+        let reason = format!(
+            "cannot retry: this node lost the parameters of execution {} with a damaged event file. Try another \
+             node, or start the task again",
+            row.id
+        );
+        return Err(ServiceError::Unprepared { reason });
+    }
+    Ok(Reopening {
         execution: row.id,
         task: row.task,
         occurrence: row.occurrence,
@@ -477,5 +485,5 @@ pub(crate) fn reopening(row: &ExecutionRow, as_of: u64) -> Reopening {
         binding: row.binding.clone(),
         workflow: None,
         skip: None,
-    }
+    })
 }

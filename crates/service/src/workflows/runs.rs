@@ -363,9 +363,11 @@ impl<'a> WorkflowService<'a> {
     fn recalled(self, rows: &RunExecutions, as_of: u64) -> Result<RecalledRun, ServiceError> {
         let first = &rows.first;
         let wanted = self.needed_results(rows)?;
-        let step = |row: &Arc<ExecutionRow>| RecalledStep {
-            ended: Reopening { skip: self.recalled_skip(row, false), ..reopening(row, as_of) },
-            result: row.result.clone().filter(|_| wanted.contains(&row.task)),
+        let step = |row: &Arc<ExecutionRow>| {
+            Ok(RecalledStep {
+                ended: Reopening { skip: self.recalled_skip(row, false), ..reopening(row, as_of)? },
+                result: row.result.clone().filter(|_| wanted.contains(&row.task)),
+            })
         };
         Ok(RecalledRun {
             run: first.id,
@@ -373,7 +375,7 @@ impl<'a> WorkflowService<'a> {
             round: rows.last.values().map(|row| round(row)).max().unwrap_or(0),
             cancelled: first.run_cancelled,
             correlation_id: first.correlation().into(),
-            steps: rows.last.values().map(step).collect(),
+            steps: rows.last.values().map(step).collect::<Result<_, ServiceError>>()?,
             as_of,
         })
     }

@@ -162,7 +162,7 @@ impl<'a> WorkflowService<'a> {
             // A retry repeated with its idempotency key gets its original response. With a new key, the state
             // machine rejects this request for its status.
             Err(refusal) if caller.idempotency.is_some() => {
-                (Reopening { status: Status::Queued, ..reopening(run, as_of) }, Some(refusal))
+                (Reopening { status: Status::Queued, ..reopening(run, as_of)? }, Some(refusal))
             }
             Err(refusal) => return Err(refusal),
         };
@@ -188,7 +188,7 @@ impl<'a> WorkflowService<'a> {
             cause: self.cause_of(run)?,
             run: self.recalled_run_of(caller, run, as_of).await?.map(Box::new),
             workflow: self.recalled_workflow(caller, run, from).await?,
-            ..reopening(run, as_of)
+            ..reopening(run, as_of)?
         };
         check_size(codec::encode(&request).len())?;
         Ok(request)
@@ -291,7 +291,7 @@ impl<'a> WorkflowService<'a> {
             let Some(callee) = self.deps.read_models.execution(row.tenant, callee)? else { continue };
             if callee.status.is_final() && callee.status != Status::Succeeded {
                 let workflow = self.recalled_workflow(caller, &callee, None).await?;
-                calls.push((*item, Reopening { workflow, ..reopening(&callee, as_of) }));
+                calls.push((*item, Reopening { workflow, ..reopening(&callee, as_of)? }));
             }
         }
         Ok(calls)
