@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::CodecError;
 use escapement_domain::command::{Command, Request};
 use escapement_domain::limits::GRANTS_PER_COMMAND_MAX;
@@ -164,6 +165,12 @@ impl Machine {
     /// Reads the state. This blocks applying entries, so use [`Machine::freeze`] for long reads.
     pub fn read<T>(&self, reader: impl FnOnce(&Replica) -> T) -> T {
         reader(&self.state.read())
+    }
+
+    /// Whether the cluster's format has a capability.
+    #[must_use]
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.read(|replica| replica.supports(capability))
     }
 
     /// The index of the last applied entry.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
@@ -44,9 +45,15 @@ impl World {
     /// A world with one worker that has `slots` slots.
     pub(crate) fn new(slots: u32) -> Self {
         let mut world = Self::empty();
+        world.apply(&world.adopt());
         let join = world.join(slots);
         world.apply(&join);
         world
+    }
+
+    /// The command that adopts the newest format.
+    pub(crate) fn adopt(&self) -> Command {
+        self.scheduler(Request::AdoptFormat { version: VERSION, since: Since })
     }
 
     /// The command that registers the worker.

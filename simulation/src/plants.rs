@@ -6,13 +6,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-use escapement_domain::planted::Bug;
+use escapement_domain::planted::{Bug, Defect};
 
 /// A bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
     /// A bug in the product code.
     Program(Bug),
+    /// Likewise.
+    Defect(Defect),
     /// A disk reports entries as synced before they are.
     EarlyAcknowledgement,
     /// A disk acknowledges votes that it never wrote.
@@ -64,8 +66,8 @@ impl Plant {
         ("repeated-item", Self::Program(Bug::RepeatedItem)),
         ("unrecorded-test-results", Self::Program(Bug::UnrecordedTestResults)),
         ("steps-beyond-quota", Self::Program(Bug::StepsBeyondQuota)),
-        ("leaked-account", Self::Program(Bug::LeakedAccount)),
-        ("ignored-memory-limit", Self::Program(Bug::IgnoredMemoryLimit)),
+        ("leaked-account", Self::Defect(Defect::LeakedAccount)),
+        ("ignored-memory-limit", Self::Defect(Defect::IgnoredMemoryLimit)),
         ("replaced-bound-attempt", Self::Program(Bug::ReplacedBoundAttempt)),
         ("overlapping-batches", Self::Program(Bug::OverlappingBatches)),
         ("ignored-failure-limit", Self::Program(Bug::IgnoredFailureLimit)),
@@ -133,6 +135,7 @@ impl Planted {
             _ => None,
         };
         escapement_domain::planted::plant(bug);
+        Defect::plant(if let Some(Plant::Defect(defect)) = self.0 { Some(defect) } else { None });
     }
 
     /// Enables the bug in a disk.

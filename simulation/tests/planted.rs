@@ -6,7 +6,7 @@
 
 mod monitors;
 
-use escapement_domain::planted::Bug;
+use escapement_domain::planted::{Bug, Defect};
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;
 use escapement_simulation::run::{RunOptions, run};
@@ -284,13 +284,13 @@ fn steps_that_ignore_the_quota_are_found() {
 #[test]
 #[ignore = "long"]
 fn an_account_that_keeps_ended_executions_is_found() {
-    check_found(Plant::Program(Bug::LeakedAccount), Profile::Workflows, 1, &["accounts"]);
+    check_found(Plant::Defect(Defect::LeakedAccount), Profile::Workflows, 1, &["accounts"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn work_beyond_the_memory_limit_is_found() {
-    check_found(Plant::Program(Bug::IgnoredMemoryLimit), Profile::Workflows, 1, &["memory"]);
+    check_found(Plant::Defect(Defect::IgnoredMemoryLimit), Profile::Workflows, 1, &["memory"]);
 }
 
 #[test]

@@ -20,9 +20,9 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Sheet, Table};
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::replica::Replica;
-use escapement_domain::replica::fencing::TOKEN_OFFSET_SINCE;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
@@ -190,10 +190,11 @@ impl RestoreCommand {
         let target = RestoreTarget { foundation, storage, files, address: &address };
         let mut credentials = Vec::new();
         let inspect = |state: &Replica| {
-            if state.format() < TOKEN_OFFSET_SINCE {
+            if !state.supports(Capability::TokenOffset) {
                 note(&format!(
-                    "warning: storage.format is below {TOKEN_OFFSET_SINCE}, so fencing tokens go back to those of the backup, \
-                     attempts on hosts do not wait for the old ones, and output and artifacts are not restored"
+                    "warning: storage.format is below {}, so fencing tokens go back to those of the backup, \
+                     attempts on hosts do not wait for the old ones, and output and artifacts are not restored",
+                    Capability::TokenOffset.since()
                 ));
             }
             credentials = credentials_of(state);

@@ -14,7 +14,8 @@ use escapement_actors::machine::Machine;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, TRAVERSABLE, create_directory,
 };
-use escapement_domain::agent::{AgentId, FORMAT, Labels, node_host};
+use escapement_domain::agent::{AgentId, Labels, node_host};
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_node::assembly::Node;
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -88,7 +89,7 @@ impl Host {
     async fn until_needed(&self) {
         let (id, mut applied) = (self.id(), self.machine.watch_applied());
         while !self.machine.read(|replica| {
-            replica.format() >= FORMAT
+            replica.supports(Capability::Agents)
                 && (!self.labels.is_empty()
                     || replica.agents().get(&id).is_some()
                     || replica.queue().waits_for_node_host(&id.1))

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use escapement_actors::ports::Entropy;
+use escapement_domain::capability::Capability;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys, Vault};
-use escapement_store::{ENCRYPTED_SINCE, EncryptionError, keys_of_node};
+use escapement_store::{EncryptionError, keys_of_node};
 
 use super::key_server::JwksFetcher;
 use crate::config::{Config, KeySource, MasterKeySource};
@@ -27,7 +28,7 @@ pub(crate) fn data_keys(
     entropy: Arc<dyn Entropy>,
 ) -> Result<Option<DataKeys>, EncryptionError> {
     let origin = config.master_key.as_ref().and_then(MasterKeySource::path);
-    let encrypts = config.storage.format >= ENCRYPTED_SINCE;
+    let encrypts = Capability::Encryption.is_in(config.storage.format);
     keys_of_node(data, (vault, origin), encrypts, entropy)
 }
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::memory::{FORMAT, MemoryRequest};
+use escapement_domain::memory::MemoryRequest;
 use escapement_domain::replica::Replica;
 use escapement_node::assembly::Node;
 
@@ -32,7 +33,9 @@ pub(super) fn keep_limits_current(
 
     async move {
         let mut applied = machine.watch_applied();
-        while machine.read(|state| state.format() < FORMAT) && applied.changed().await.is_ok() {}
+        while machine.read(|state| !state.supports(Capability::MemoryLimits))
+            && applied.changed().await.is_ok()
+        {}
 
         loop {
             disk_space.set_state_bytes(machine.read(|state| state.memory_usage(None).total()));

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use escapement_domain::agent::{FORMAT, node_host};
+use escapement_domain::agent::node_host;
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::memory;
 use escapement_domain::replica::Replica;
 use escapement_node::assembly::Node;
 use futures::future::LocalBoxFuture;
@@ -34,9 +34,11 @@ pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'
         }
 
         let host = (TenantId::CLUSTER, node_host(id));
-        let lacks_host = |state: &Replica| state.format() >= FORMAT && state.agents().get(&host).is_none();
-        let lacks_memory =
-            |state: &Replica| state.format() >= memory::FORMAT && !state.node_memory().contains_key(&id);
+        let lacks_host =
+            |state: &Replica| state.supports(Capability::Agents) && state.agents().get(&host).is_none();
+        let lacks_memory = |state: &Replica| {
+            state.supports(Capability::MemoryLimits) && !state.node_memory().contains_key(&id)
+        };
         let optional = async {
             format_adopted.await;
             while is_host && machine.read(lacks_host) || machine.read(lacks_memory) {

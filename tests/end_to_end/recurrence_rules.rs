@@ -1,6 +1,6 @@
 //! Tasks with an `rrule` trigger, on a running node.
 
-use escapement_domain::task::trigger::RRULE_FORMAT;
+use escapement_domain::capability::Capability;
 use serde_json::{Value, json};
 
 use crate::harness::api::{items, text};
@@ -55,10 +55,15 @@ fn a_rule_fires_and_is_reconciled_and_forecast() {
 #[test]
 fn a_rule_is_rejected_until_every_node_supports_it() {
     let development = Development::start_as(|mut command| {
-        command.env("ESCAPEMENT__STORAGE__FORMAT", (RRULE_FORMAT - 1).to_string());
+        command.env("ESCAPEMENT__STORAGE__FORMAT", (Capability::RecurrenceRules.since() - 1).to_string());
         command
     });
     let trigger = json!({ "type": "rrule", "rule": FRIDAYS, "start": "2027-01-01" });
     let problem = development.api().post("/api/scheduled-tasks", &noop("payroll", &trigger)).json();
-    assert!(problem.to_string().contains(&format!("requires format version {RRULE_FORMAT}")), "{problem}");
+    assert!(
+        problem
+            .to_string()
+            .contains(&format!("requires format version {}", Capability::RecurrenceRules.since())),
+        "{problem}"
+    );
 }

@@ -96,6 +96,8 @@ fn history() {
         let files = Arc::new(MemoryFiles::default());
         Projections::start(machine.clone(), Arc::new(MemoryStorage::new()), files).expect("empty")
     });
+    let adopt = world.adopt();
+    apply(prepare(&mut world, &adopt));
     let join = world.join(BATCH);
     apply(prepare(&mut world, &join));
     let create = world.create(0, 512);

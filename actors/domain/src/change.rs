@@ -24,8 +24,7 @@ use crate::task::state::Stream;
 use crate::test_history::TestHistoryHead;
 use crate::timestamp::Timestamp;
 
-/// The format version from which earlier values are recorded.
-pub const FORMAT: u8 = 23;
+crate::released::format_constant!(FORMAT = ChangeHistory);
 /// A user's requests are one change if they have the same correlation id, and it begins with this.
 pub const GROUP_PREFIX: &str = "change-";
 

@@ -12,8 +12,8 @@
 //!
 //! **Evolving the rules.** Commands are decided again whenever a node starts, and concurrently by nodes of
 //! other releases, and all must produce the same records. A rule that decides differently from the previous
-//! release must therefore check [`Replica::format`](crate::replica::Replica::format) and keep the old
-//! behaviour below version `N`. Values that only the proposer computes may change freely.
+//! release must therefore check a new [`Capability`](crate::capability::Capability), and keep the old
+//! behaviour without it. Values that only the proposer computes may change freely.
 //!
 //! A node that encounters a version that it cannot read stops with an error. Rejecting the command instead would
 //! make it diverge from the nodes that understand it.
@@ -37,6 +37,8 @@ pub use crate::released::in_codec::*;
 
 /// The newest version that this program reads and writes.
 pub const VERSION: u8 = 24;
+/// The newest version of the last release. Clusters upgrade from it, so tests also cover its rules.
+pub const LAST_RELEASED: u8 = 23;
 /// The oldest version that this program reads: that of the first release.
 pub const OLDEST: u8 = 9;
 

@@ -22,6 +22,7 @@ pub use self::reopening::{ExecutionSelection, RecalledRun, RecalledSkip, Recalle
 pub use self::results::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 
 use crate::alert::AlertRequest;
+use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::NodeSettings;
 use crate::execution::artifact::Artifact;
@@ -63,7 +64,7 @@ impl Command {
     /// # Errors
     /// [`CodecError`] when the bytes are not a command, or one of a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        if bytes.first().is_some_and(|version| *version >= crate::shard::FORMAT) {
+        if bytes.first().is_some_and(|version| Capability::Shards.is_in(*version)) {
             return codec::decode::<_, { crate::shard::COMMAND_BYTES_MAX }>("command", bytes);
         }
         codec::decode::<_, COMMAND_BYTES_MAX>("command", bytes)
@@ -458,8 +459,8 @@ pub enum Request {
     RecordTests(Box<crate::test_history::TestRecordPart>, Since<23>),
     /// Records why these executions, and the others in their lines, are queued.
     NoteWaits(Vec<ExecutionId>, Since<23>),
-    /// A request about memory limits.
-    Memory(crate::memory::MemoryRequest, Since<24>),
+    /// A variant that was added after release 0.3.0.
+    Extension(crate::extension::RequestExtension),
 }
 
 /// An override of one future occurrence.

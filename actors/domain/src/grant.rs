@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::timestamp::Timestamp;
 
-/// The format version that introduced grants.
-pub const FORMAT: u8 = 23;
+crate::released::format_constant!(FORMAT = Grants);
 /// The prefix of a subject that is a group of the identity provider.
 pub const GROUP_SUBJECT: &str = "group:";
 /// Grants of one tenant. Every request of the tenant searches them.

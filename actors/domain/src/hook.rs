@@ -13,8 +13,7 @@ use crate::record::Hash;
 use crate::task::sealed::Sealed;
 use crate::words::words;
 
-/// The format version that introduced hooks.
-pub const FORMAT: u8 = 19;
+crate::released::format_constant!(FORMAT = Hooks);
 /// Hooks of one tenant.
 pub const HOOKS_MAX: usize = 100;
 /// The latest delivery ids that a hook remembers.

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::capability::Capability;
 use crate::execution::state::Occurrence;
 use crate::timestamp::Timestamp;
 
@@ -86,8 +87,8 @@ impl ExecutionId {
         let version = match occurrence {
             Occurrence::Monitor { .. } => 17,
             Occurrence::Called { .. } => 23,
-            Occurrence::Timer { .. } => crate::timer::FORMAT,
-            Occurrence::Step { .. } => crate::workflow::FORMAT,
+            Occurrence::Timer { .. } => Capability::Timers.since(),
+            Occurrence::Step { .. } => Capability::Workflows.since(),
             _ => crate::codec::OLDEST,
         };
         crate::codec::encode_into(version, &(task, occurrence), &mut bytes);

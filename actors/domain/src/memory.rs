@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::identifier::NodeId;
 
-/// The format version that added memory limits, and the compact deduplication window.
-pub const FORMAT: u8 = 24;
-
 /// What an operator has chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -4,7 +4,7 @@
 //! compile time. With it, a bug is active on the thread that called `plant`, which the product itself never
 //! calls.
 
-/// A bug.
+/// A bug. This enum was released as exhaustive, so a new one is a [`Defect`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// An occurrence that was settled before fires again when it is proposed again.
@@ -123,14 +123,41 @@ pub enum Bug {
     UndetectedDeadlock,
     /// The test results of an attempt that is not retried are not recorded.
     UnrecordedTestResults,
+}
+
+/// A bug that was added after release 0.3.0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Defect {
     /// An execution that has ended stays in its tenant's memory account.
     LeakedAccount,
     /// A tenant at its memory limit accepts new work.
     IgnoredMemoryLimit,
+    /// Adopting a format forgets the responses that were remembered under the one before.
+    ForgetfulUpgrade,
+}
+
+impl Defect {
+    /// Activates a defect for this thread, or clears it.
+    #[cfg(feature = "planted")]
+    pub fn plant(defect: Option<Self>) {
+        PLANTED_DEFECT.set(defect);
+    }
+
+    /// Whether it is active: never, in a build without the feature.
+    #[must_use]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "planted")]
+        if PLANTED_DEFECT.get() == Some(self) {
+            return true;
+        }
+        false
+    }
 }
 
 #[cfg(feature = "planted")]
 std::thread_local! {
+    static PLANTED_DEFECT: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 

@@ -10,14 +10,13 @@ use std::sync::Arc;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
+use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::event::Event;
 use crate::identifier::{CommandId, TenantId};
 use crate::tenant::TenantEvent;
 use crate::timestamp::{LogTime, Timestamp};
 
-/// The version of the formats whose headers can say that logged time went back.
-const CORRECTED_SINCE: u8 = 10;
 /// The first byte of an erased body, followed by the original version and digest. No format version has this
 /// number.
 const ERASED: u8 = 0;
@@ -194,7 +193,8 @@ impl Record {
     /// Header and body are written in the same version, whose byte precedes the body.
     #[must_use]
     pub fn chain(header: RecordHeader, event: Event, previous_hash: Hash) -> Self {
-        let oldest = if header.corrections == 0 { codec::OLDEST } else { CORRECTED_SINCE };
+        let oldest =
+            if header.corrections == 0 { codec::OLDEST } else { Capability::ClockCorrections.since() };
         let mut bytes = codec::encode_since(oldest, &event);
         let body = Arc::<[u8]>::from(&bytes[..]);
         bytes.clear();

@@ -20,6 +20,15 @@ use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::timestamp::Stamp;
 
+/// Declares a released constant that a [capability](crate::capability) has replaced.
+macro_rules! format_constant {
+    ($name:ident = $capability:ident) => {
+        #[doc(hidden)]
+        pub const $name: u8 = crate::capability::Capability::$capability.since();
+    };
+}
+pub(crate) use format_constant;
+
 pub(crate) mod in_root {
     #[doc(hidden)]
     pub use crate::{response as answer, sparse_box as rare};

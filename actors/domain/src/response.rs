@@ -472,11 +472,9 @@ pub enum Rejection {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// A memory limit is reached. The request may be repeated with the same idempotency key.
-    #[error(
-        "{0} of memory; new work is accepted again when other work has ended (`escapement quota memory`)"
-    )]
-    MemoryFull(crate::memory::MemoryPressure, Since<24>),
+    /// A variant that was added after release 0.3.0.
+    #[error(transparent)]
+    Extension(crate::extension::RejectionExtension),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

@@ -12,8 +12,7 @@ use crate::execution::artifact::Artifact;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
 
-/// The format version from which results are recorded, and from which workers and targets deliver files.
-pub const FORMAT: u8 = 23;
+crate::released::format_constant!(FORMAT = TestHistory);
 /// The path of the artifact that holds the parsed results of an attempt.
 pub const RESULTS_PATH: &str = ".escapement/test-results.json";
 /// The error of a worker's or target's success that does not show that the failed cases have passed.

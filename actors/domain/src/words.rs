@@ -12,13 +12,13 @@ pub trait Words: Copy + PartialEq + 'static {
 
 /// Names every value of an enum.
 macro_rules! words {
-    ($type:ident { $($word:literal => $value:ident $(($since:ident))?),+ $(,)? }) => {
+    ($type:ident { $($word:literal => $value:ident $(($($inner:tt)+))?),+ $(,)? }) => {
         impl $crate::words::Words for $type {
-            const WORDS: &'static [(&'static str, Self)] = &[$(($word, Self::$value $(($since))?)),+];
+            const WORDS: &'static [(&'static str, Self)] = &[$(($word, Self::$value $(($($inner)+))?)),+];
 
             fn word(self) -> &'static str {
                 match self {
-                    $(Self::$value $(($since))? => $word),+
+                    $(Self::$value $(($($inner)+))? => $word),+
                 }
             }
         }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Client, Command, Due, NewTask, Origin, Request};
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX};
@@ -97,6 +98,8 @@ fn resident_bytes() -> usize {
 #[ignore = "long"]
 fn a_task_at_rest_and_an_execution_that_waits_take_little_memory() {
     let mut replica = Replica::default();
+    let request = Request::AdoptFormat { version: VERSION, since: Since };
+    replica.apply(0, &Command { stamp: NOW.into(), origin: Origin::Scheduler, request }, &mut Vec::new());
     create(&mut replica, 0);
     let before = resident_bytes();
     for first in (0..TASKS).step_by(CREATES_PER_COMMAND_MAX).skip(1) {

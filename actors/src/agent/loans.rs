@@ -8,13 +8,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::agent::AgentReport;
 use escapement_domain::agent::borrowed::Borrowed;
 use escapement_domain::agent::instance::{InstanceReport, LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
 use escapement_domain::agent::loan::LentDecision;
 use escapement_domain::agent::protocol::{
     Assignment, AttemptId, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX,
 };
-use escapement_domain::agent::{AgentReport, FORMAT};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::planted::{self, Bug};
@@ -298,6 +299,6 @@ impl Loans {
     }
 
     fn store(&self, task: TaskId, entry: &Borrowed) -> io::Result<()> {
-        self.ledger.store(task, &codec::encode_since(FORMAT, entry))
+        self.ledger.store(task, &codec::encode_since(Capability::Agents.since(), entry))
     }
 }

@@ -8,6 +8,7 @@ use actix::fut::wrap_future;
 use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, SpawnHandle, StreamHandler,
 };
+use escapement_domain::capability::Capability;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::event::Event;
 use escapement_domain::execution::failure::Failure;
@@ -124,7 +125,7 @@ impl DispatcherActor {
         let sent_draining = self.draining.is_some();
         let mut offers = self.dependencies.offers.clone();
         // Peers of an older release cannot decode images. A later renewal adds them to the worker.
-        if self.dependencies.machine.read(|replica| replica.format()) < escapement_domain::agent::FORMAT {
+        if !self.dependencies.machine.supports(Capability::Agents) {
             offers.images.clear();
         }
         let renewal = self.dependencies.leader.renew(Renewal {

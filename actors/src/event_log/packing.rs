@@ -15,8 +15,6 @@ const VERBATIM: u8 = 0;
 const SPLIT: u8 = 1;
 /// A block in three parts: hashes, and the two streams of its [deltas](super::deltas).
 const COMPACT: u8 = 2;
-/// The cluster's format from which blocks are compact. Earlier releases cannot read them.
-pub(super) const COMPACT_SINCE: u8 = 24;
 /// Length of the stored prefix of a record's hash.
 const HASH_PREFIX_BYTES: usize = 4;
 /// Bytes before each header: two lengths and a version.

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
 use parking_lot::{Mutex, RwLock};
 
@@ -408,7 +409,7 @@ impl Segments {
             for block in &growth.full {
                 let pack = if block.found {
                     packing::pack_imported
-                } else if self.format.load(Ordering::Relaxed) >= packing::COMPACT_SINCE {
+                } else if Capability::CompactBlocks.is_in(self.format.load(Ordering::Relaxed)) {
                     packing::pack_compact
                 } else {
                     packing::pack

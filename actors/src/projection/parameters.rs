@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
@@ -76,7 +77,7 @@ impl ExecutionRow {
     /// Encodes it for a compaction snapshot that also holds `state`.
     pub(super) fn encode_beside(&self, state: &Replica) -> Vec<u8> {
         let is_repeated = self.parameters().is_some() && self.parameters() == self.parameters_in_state(state);
-        if !is_repeated || state.format() < escapement_domain::memory::FORMAT {
+        if !is_repeated || !state.supports(Capability::BoundedSnapshots) {
             return self.encode();
         }
         let mut row = self.clone();

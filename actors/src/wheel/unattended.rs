@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
@@ -15,7 +16,6 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
-use escapement_domain::replica::unattended::UNATTENDED_SINCE;
 use escapement_domain::task::rules::Requirement;
 
 /// The shortest time between two scans of the queues. The wheel turns at least once a second.
@@ -44,7 +44,7 @@ impl UnattendedQueues {
 
     /// Returns the request that reports the queues whose condition has changed, if there are any.
     pub(super) fn due(&mut self, replica: &Replica, now: Duration) -> Option<Request> {
-        if now < self.next_scan || replica.format() < UNATTENDED_SINCE {
+        if now < self.next_scan || !replica.supports(Capability::UnattendedQueues) {
             return None;
         }
         let queues = replica.queue();

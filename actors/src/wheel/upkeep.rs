@@ -6,6 +6,7 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::limits::{
@@ -25,9 +26,6 @@ use super::pauses::Pauses;
 use super::timers::{Timers, slot_of, waits_of};
 use super::unattended::UnattendedQueues;
 use super::wait_notes::WaitNotes;
-
-/// The first format version that supports clock corrections.
-const CORRECTED_SINCE: u8 = 10;
 
 /// The state of maintenance.
 #[derive(Debug)]
@@ -108,7 +106,7 @@ impl Upkeep {
 
     /// Returns due work other than leftovers.
     fn due(&mut self, replica: &Replica, now: Timestamp, monotonic: Duration) -> Option<Request> {
-        if replica.format() >= CORRECTED_SINCE && replica.logged().since(now) > CLOCK_AHEAD_MAX {
+        if replica.supports(Capability::ClockCorrections) && replica.logged().since(now) > CLOCK_AHEAD_MAX {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
         }

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::placement::{Line, WaitNote};
-use escapement_domain::replica::{Replica, WAIT_NOTES_PER_COMMAND_MAX, WAIT_NOTES_SINCE};
+use escapement_domain::replica::{Replica, WAIT_NOTES_PER_COMMAND_MAX};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +52,7 @@ impl WaitNotes {
     }
 
     pub(super) fn due(&mut self, replica: &Replica, now: Timestamp, monotonic: Duration) -> Option<Request> {
-        if monotonic < self.next_sweep || replica.format() < WAIT_NOTES_SINCE {
+        if monotonic < self.next_sweep || !replica.supports(Capability::WaitNotes) {
             return None;
         }
         self.next_sweep = monotonic + SWEEP_INTERVAL;

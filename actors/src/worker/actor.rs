@@ -9,6 +9,7 @@ use std::time::Duration;
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseFuture, StreamHandler};
 use escapement_domain::agent::AgentRequest;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::LEASE_ENDS_PER_COMMAND_MAX;
@@ -23,7 +24,7 @@ use tokio::sync::oneshot;
 use super::LeasesDependencies;
 use super::contact::{ContactTable, silence_requests};
 use super::external::ExternalLeases;
-use super::length::{RECORDED_SINCE, should_record};
+use super::length::should_record;
 use super::table::{LeaseTable, WorkerKey, WorkerStatus};
 use crate::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError,
@@ -205,12 +206,13 @@ impl LeaseActor {
         if self.recording || !should_record(configured, recorded, led_for) {
             return;
         }
-        if self.dependencies.machine.read(Replica::format) < RECORDED_SINCE {
+        if !self.dependencies.machine.supports(Capability::LeaseBound) {
             // A new cluster adopts its format within moments, which is worth no warning.
             if led_for >= recorded && !std::mem::replace(&mut self.warned_of_format, true) {
                 tracing::warn!(
                     "node leases last {recorded:?} instead of {configured:?} (execution.lease) until the cluster writes format \
-                     {RECORDED_SINCE}: upgrade every node and remove storage.format"
+                     {}: upgrade every node and remove storage.format",
+                    Capability::LeaseBound.since()
                 );
             }
             return;

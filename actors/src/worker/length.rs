@@ -11,9 +11,6 @@ use std::time::Duration;
 
 use super::LEASE;
 
-/// The format since which the bound can be changed.
-pub(super) const RECORDED_SINCE: u8 = 16;
-
 /// The default lease for a maximum election timeout. It outlasts a leader failure with a split vote.
 #[must_use]
 pub fn default_lease(election_max: Duration) -> Duration {

@@ -8,6 +8,7 @@ use escapement_domain::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::legal_hold::LegalHoldEvent;
 use escapement_domain::response::{Accepted, CommandResponse};
 use serde_json::{Map, Value, json};
@@ -82,7 +83,8 @@ pub(crate) fn event_data(event: &Event) -> Value {
             "bytes": part.content.as_ref().map_or(0, escapement_domain::task::sealed::Sealed::size),
         }),
         Event::Change(event, _) => super::change::change_data(event),
-        Event::Memory(event, _) => super::placement::memory_data(event),
+        Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
+        Event::Extension(_) => json!({}),
         Event::WaitNoted(note, _) => super::change::wait_data(note),
         Event::Shard(event, _) => super::shard::shard_data(event),
         Event::Agent(event, _) => agent_data(event),

@@ -60,7 +60,7 @@ fn describe(task: &str, kind: Kind, count: u32) -> (String, String) {
         | Kind::Agent(_)
         | Kind::Duplicate(_)
         | Kind::Blocked(_)
-        | Kind::Memory(_)
+        | Kind::Extension(_)
         | Kind::Shard(_) => ("has a problem", "The incident began".into()),
     };
     (format!("{task} {problem}"), history)

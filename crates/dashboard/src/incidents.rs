@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use actix_web::web::Form;
 use askama::Template;
+use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::Kind;
 use escapement_domain::timestamp::Span;
@@ -71,7 +72,8 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Agent(_) => "Agent offline".into(),
         Kind::Duplicate(_) => "Agent started twice".into(),
         Kind::Blocked(_) => "Agent cannot start work".into(),
-        Kind::Memory(_) => "Near the memory limit".into(),
+        Kind::Extension(KindExtension::Memory(_)) => "Near the memory limit".into(),
+        Kind::Extension(_) => "Problem".into(),
         Kind::Shard(_) => "Shard silent since a cold start".into(),
         Kind::Unreachable(_) => "Attempt out of contact".into(),
     }

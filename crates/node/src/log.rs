@@ -7,6 +7,7 @@ use bytes::Bytes;
 use escapement_actors::intent::SubmitError;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::{Clock, Leadership, Log, Observer};
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::record::version_of;
 use escapement_domain::replica::Replica;
@@ -86,7 +87,9 @@ impl Log for GroupLog {
             let since = clock.monotonic();
             let committed = match version_of(&command) {
                 // The move of a tenant copies events, which can be larger than the commands that caused them.
-                escapement_domain::shard::FORMAT.. => group.propose_large(Bytes::from(command)).await,
+                version if Capability::Shards.is_in(version) => {
+                    group.propose_large(Bytes::from(command)).await
+                }
                 _ => group.propose(Bytes::from(command)).await,
             };
             let committed = committed.map_err(map_propose_error)?;

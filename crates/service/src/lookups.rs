@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Stream;
 
 use crate::read_models::EventQuery;
@@ -35,20 +35,20 @@ impl Service {
         Ok(page.records.into_iter().next().filter(|record| record.header.sequence == sequence))
     }
 
-    /// Requires every member to support a format version. Waits briefly, because a new leader has to find
+    /// Requires every member to support a capability. Waits briefly, because a new leader has to find
     /// that out first.
-    pub(crate) async fn require_format(&self, version: u8, what: &str) -> Result<(), ServiceError> {
+    pub(crate) async fn require(&self, capability: Capability, what: &str) -> Result<(), ServiceError> {
         let machine = &self.deps.machine;
         let mut applied = machine.watch_applied();
         let known = async {
-            while machine.read(Replica::format) < version {
+            while !machine.supports(capability) {
                 if applied.changed().await.is_err() {
                     return;
                 }
             }
         };
         let _ = tokio::time::timeout(ADOPTION_WAIT, known).await;
-        if machine.read(Replica::format) >= version {
+        if machine.supports(capability) {
             return Ok(());
         }
         let reason =

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use escapement_actors::ports::Entropy;
+use escapement_domain::capability::Capability;
 use escapement_formats::text;
 use escapement_security::{DataKeyManager, DataKeys, Vault, WrappedKeys, WrappedKeysError, random_secret};
 use parking_lot::Mutex;
@@ -19,8 +20,8 @@ use super::key_copies;
 
 /// The file in a data directory that holds its keys.
 pub(crate) const DATA_KEY: &str = "data.key";
-/// The first format version that encrypts data; earlier releases cannot read encrypted data.
-pub const ENCRYPTED_SINCE: u8 = 13;
+#[doc(hidden)]
+pub const ENCRYPTED_SINCE: u8 = Capability::Encryption.since();
 
 /// The comment at the start of the file.
 const EXPLANATION: &str = "\

@@ -11,6 +11,7 @@ use escapement_domain::agent::IfOffline;
 use escapement_domain::command::Change;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
+use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
 use escapement_domain::record::Record;
@@ -209,7 +210,10 @@ impl ReasonChecker {
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
             // The invariants *quota* and *memory* judge them.
-            SkipReason::QuotaReached { .. } | SkipReason::MemoryFull(_) => true,
+            SkipReason::QuotaReached { .. } | SkipReason::Extension(SkipReasonExtension::MemoryFull(_)) => {
+                true
+            }
+            SkipReason::Extension(_) => false,
             SkipReason::OwnerDisabled { .. }
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::{Event, RequeueCause};
 
 use super::opened_rules::OpenedRules;
@@ -12,8 +13,6 @@ use crate::evidence::Evidence;
 
 /// The default that the manual states.
 const DEFAULT_LIMIT: u32 = 10;
-/// The format since which losses count.
-const COUNTED_SINCE: u8 = 16;
 
 struct Count {
     losses: u32,
@@ -30,7 +29,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
             counts.insert(execution, Count { losses: 0, limit: rules.max_losses.unwrap_or(DEFAULT_LIMIT) });
         }
         match &record.event {
-            Event::FormatAdopted(format, _) => is_counted = *format >= COUNTED_SINCE,
+            Event::FormatAdopted(format, _) => is_counted = Capability::CountedLosses.is_in(*format),
             Event::TaskRequeued {
                 execution,
                 cause: RequeueCause::WorkerLost { .. } | RequeueCause::LeaseExpired { .. },

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::event::{Event, RunEvent};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Timestamp;
-
-/// The format since which steps know how their run began.
-const KNOWN_SINCE: u8 = 19;
 
 /// The first execution of a run.
 struct FirstExecution {
@@ -71,7 +69,7 @@ impl RunOrigins {
 
     /// Whether the cluster has adopted the rules that depend on how a run began.
     pub(super) fn is_supported(&self) -> bool {
-        self.format >= KNOWN_SINCE
+        Capability::RunOrigins.is_in(self.format)
     }
 
     /// The scheduled time that a step must have, if it is that of its run.

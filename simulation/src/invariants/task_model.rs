@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::capability::Capability;
 use escapement_domain::command::Change;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
@@ -129,7 +130,9 @@ impl TaskModels {
                 self.opened += 1;
                 if let Some(model) = self.tasks.get_mut(&key) {
                     model.change(event, self.opened);
-                    if matches!(event, Event::TaskResumed { .. }) && self.format >= 10 {
+                    if matches!(event, Event::TaskResumed { .. })
+                        && Capability::HistoryFields.is_in(self.format)
+                    {
                         model.resumed_at = record.header.at;
                     }
                 }

@@ -19,8 +19,7 @@ use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::{self, Bug};
 use crate::timestamp::{Span, Timestamp};
 
-/// The format version from which the cluster tracks instances, and treats the hosts of a run independently.
-pub const FORMAT: u8 = 23;
+crate::released::format_constant!(FORMAT = AgentInstances);
 /// How long an instance has to accept an attempt or to repeat a probe.
 pub const RESPONSE_TIMEOUT: Span = Span::seconds(10);
 /// How long a host has to kill an overdue attempt.
@@ -116,7 +115,7 @@ pub struct LentStarts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum InstanceRequest {
-    /// An instance has sent a request. It has no report if its release is older than [`FORMAT`].
+    /// An instance has sent a request. It has no report if its release is older than format 23.
     Report(AgentId, Option<InstanceReport>),
     /// The instance with this identifier is about to start attempts.
     Accept(AgentId, u64, Vec<AttemptId>),

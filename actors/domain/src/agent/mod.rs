@@ -25,10 +25,8 @@ use crate::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use crate::record::Hash;
 use crate::timestamp::{Span, Timestamp};
 
-/// The format version that introduced agents.
-pub const FORMAT: u8 = 20;
-/// The format version from which join tokens decide about names.
-pub const TOKEN_NAMES_SINCE: u8 = 23;
+crate::released::format_constant!(FORMAT = Agents);
+crate::released::format_constant!(TOKEN_NAMES_SINCE = JoinTokenNames);
 /// The fact with which an agent says that it runs Kubernetes Jobs. Its value lists the namespaces.
 pub const KUBERNETES_FACT: &str = "kubernetes";
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
@@ -59,8 +57,7 @@ pub fn agent_id(tenant: TenantId, name: &Arc<str>) -> AgentId {
     (if is_node_host(name) { TenantId::CLUSTER } else { tenant }, name.clone())
 }
 
-/// The format from which an [`AttemptUpdate`] can name an external worker.
-pub const WORKER_OUTPUT_SINCE: u8 = 21;
+crate::released::format_constant!(WORKER_OUTPUT_SINCE = WorkerOutput);
 
 /// A registered agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

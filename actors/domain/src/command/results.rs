@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::artifact::Artifact;
 use crate::execution::failure::Failure;
@@ -76,7 +77,6 @@ pub struct LeaseEnd {
 impl AttemptResult {
     /// Removes the symbolic links from its artifacts if a format cannot hold them. They have no content.
     pub fn drop_links_unless_known_in(&mut self, format: u8) {
-        self.artifacts
-            .retain(|artifact| artifact.link.is_none() || format >= crate::execution::artifact::LINKS_SINCE);
+        self.artifacts.retain(|artifact| artifact.link.is_none() || Capability::ArtifactLinks.is_in(format));
     }
 }

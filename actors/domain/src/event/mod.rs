@@ -552,6 +552,6 @@ pub enum Event {
     Change(Box<crate::change::ChangeEvent>, Since<23>),
     /// Queued executions wait for a reason.
     WaitNoted(Box<crate::replica::placement::WaitNote>, Since<23>),
-    /// An event about memory limits.
-    Memory(Box<crate::memory::MemoryEvent>, Since<24>),
+    /// A variant that was added after release 0.3.0.
+    Extension(crate::extension::EventExtension),
 }

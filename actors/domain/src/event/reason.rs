@@ -10,6 +10,7 @@ use crate::execution::artifact::Artifact;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::Status;
 use crate::execution::usage::Usage;
+use crate::extension::SkipReasonExtension;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
@@ -120,8 +121,8 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// Its tenant, or the cluster, has reached its memory limit.
-    MemoryFull(Since<24>),
+    /// A variant that was added after release 0.3.0.
+    Extension(SkipReasonExtension),
 }
 
 impl SkipReason {
@@ -148,7 +149,7 @@ impl SkipReason {
                 | Self::TooManyOpen
                 | Self::OwnerDisabled { .. }
                 | Self::QuotaReached { .. }
-                | Self::MemoryFull(_)
+                | Self::Extension(SkipReasonExtension::MemoryFull(_))
         )
     }
 
@@ -174,7 +175,9 @@ impl SkipReason {
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::FailureLimit { .. } => "failure_limit",
             Self::OwnerDisabled { .. } => "owner_disabled",
-            Self::QuotaReached { .. } | Self::MemoryFull(_) => "quota_reached",
+            Self::QuotaReached { .. } | Self::Extension(SkipReasonExtension::MemoryFull(_)) => {
+                "quota_reached"
+            }
         }
     }
 
@@ -204,7 +207,9 @@ impl SkipReason {
             Self::QuotaReached { .. } => {
                 "the tenant had reached its quota of open executions (quota: open_executions), or the limit on their parameter values"
             }
-            Self::MemoryFull(_) => "the tenant or the cluster had reached its memory limit",
+            Self::Extension(SkipReasonExtension::MemoryFull(_)) => {
+                "the tenant or the cluster had reached its memory limit"
+            }
             Self::Exhausted => "the task had reached its maximum number of runs (max_runs)",
             Self::ByHand => "it was skipped manually",
             Self::Missed => "it could not be started on time (misfire policy)",

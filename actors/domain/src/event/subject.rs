@@ -75,7 +75,7 @@ impl Event {
             Self::TestResultsRecorded { .. } => "TestResultsRecorded",
             Self::Change(event, _) => event.name(),
             Self::WaitNoted(..) => "WaitNoted",
-            Self::Memory(event, _) => event.name(),
+            Self::Extension(event) => event.name(),
         }
     }
 

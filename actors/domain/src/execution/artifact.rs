@@ -13,8 +13,7 @@ use crate::record::Hash;
 
 /// Upper bound on the encoded size of an artifact, without the text of its path.
 const FIXED_BYTES: usize = 48;
-/// The format version from which artifacts can be symbolic links.
-pub const LINKS_SINCE: u8 = 23;
+crate::released::format_constant!(LINKS_SINCE = ArtifactLinks);
 
 /// One file of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

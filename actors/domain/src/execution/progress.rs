@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::identifier::ExecutionId;
 use crate::template::first_line;
 
-/// The format version from which nodes record these reports.
-pub const OUTPUT_PROGRESS_FORMAT: u8 = 23;
+crate::released::format_constant!(OUTPUT_PROGRESS_FORMAT = OutputProgress);
 /// Bytes of a report's message. A longer one is shortened.
 const MESSAGE_BYTES_MAX: usize = 200;
 

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::extension::KindExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
@@ -28,10 +29,8 @@ pub use event::{IncidentEvent, IncidentRequest, Log, Outcome, Selection};
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
 pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
-/// The format version that introduced incidents.
-pub const FORMAT: u8 = 17;
-/// The format version from which undelivered messages are resent automatically and can be discarded.
-pub const CATCH_UP_FORMAT: u8 = 18;
+crate::released::format_constant!(FORMAT = Incidents);
+crate::released::format_constant!(CATCH_UP_FORMAT = MessageCatchUp);
 
 /// The kind of problem that an incident is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -62,8 +61,8 @@ pub enum Kind {
     Blocked(Since<23>),
     /// The cluster fires without knowing which tenants have moved to a shard.
     Shard(Since<23>),
-    /// The tenant or the cluster is near its memory limit.
-    Memory(Since<24>),
+    /// A variant that was added after release 0.3.0.
+    Extension(KindExtension),
 }
 
 words!(Kind {
@@ -80,7 +79,7 @@ words!(Kind {
     "duplicate" => Duplicate(Since),
     "blocked" => Blocked(Since),
     "shard" => Shard(Since),
-    "memory" => Memory(Since),
+    "memory" => Extension(KindExtension::Memory(Since)),
 });
 
 impl Kind {

@@ -20,10 +20,7 @@ pub use self::state::{Expectation, Monitor, MonitorRun, MonitorSettings, Monitor
 use crate::task::rules::{Requirement, Rules};
 use crate::timestamp::Span;
 
-/// The format version that added monitors.
-pub const FORMAT: u8 = 17;
-/// The format version from which a task's deadline counts from the expected ping, and a manual start expects one.
-pub(crate) const EXPECTED_PING_FORMAT: u8 = 18;
+crate::released::format_constant!(FORMAT = Monitors);
 /// The queue that marks a task as a monitor. No worker serves it.
 pub const QUEUE: &str = "pings";
 /// The worker name recorded for pings.

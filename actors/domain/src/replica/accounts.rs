@@ -13,7 +13,7 @@ use super::Replica;
 use crate::execution::state::Execution;
 use crate::identifier::{TaskId, TenantId};
 use crate::memory::MemoryUsage;
-use crate::planted::{self, Bug};
+use crate::planted::Defect;
 use crate::task::sealed::Sealed;
 
 pub(super) const TASK_BYTES: usize = 400;
@@ -100,7 +100,7 @@ impl Accounts {
     }
 
     pub(super) fn closed(&mut self, open: &Execution) {
-        if !planted::has(Bug::LeakedAccount) {
+        if !Defect::LeakedAccount.is_planted() {
             self.executions.remove(open.tenant, bytes_of(open));
         }
 

@@ -9,6 +9,7 @@ use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::alert::{AlertEvent, AlertFinding, AlertRequest};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::{ExecutionId, TenantId};
@@ -18,8 +19,7 @@ use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
-/// The format version since which an alert is resolved with its own reason, and when its rule ends.
-pub const SETTLEMENT_FORMAT: u8 = 17;
+crate::released::format_constant!(SETTLEMENT_FORMAT = AlertSettlement);
 
 /// A rule and its raised alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,7 +162,7 @@ impl ApplyContext<'_> {
 
     /// Resolves every raised alert of a rule that is about to end.
     fn settle_alerts_of(&mut self, name: &Arc<str>, reason: &str) {
-        if self.replica.format() < SETTLEMENT_FORMAT {
+        if !self.replica.supports(Capability::AlertSettlement) {
             return;
         }
         let tenant = self.tenant;

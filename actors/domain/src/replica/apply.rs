@@ -8,11 +8,13 @@ use super::budget::RECORD_COST;
 use super::memory_limits::KEPT_REJECTION_BYTES_MAX;
 use super::placement::next_grant;
 use super::window::{DIGEST_BYTES, Recalled};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Request::{self, JoinWorker};
 use crate::command::{Client, Command, ExecutionSelection, Origin};
 use crate::event::{CorrectionEvent, Event};
 use crate::execution::state::{Execution, Holder, Occurrence};
+use crate::extension::RequestExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
@@ -361,7 +363,7 @@ impl<'a> ApplyContext<'a> {
         }
 
         let mut idempotency = client.idempotency.clone();
-        if let Some(key) = idempotency.as_mut().filter(|_| self.replica.format >= crate::memory::FORMAT) {
+        if let Some(key) = idempotency.as_mut().filter(|_| self.replica.supports(Capability::MemoryLimits)) {
             // The window ignores the rest, and zeros take no space in a compressed block.
             key.digest[DIGEST_BYTES..].fill(0);
         }
@@ -454,7 +456,7 @@ impl<'a> ApplyContext<'a> {
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
-            Request::Memory(request, _) => Ok(self.memory(*request)),
+            Request::Extension(RequestExtension::Memory(request, _)) => Ok(self.memory(*request)),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
             Request::TellSettings(reported) => self.record_settings(reported.node, &reported.settings),

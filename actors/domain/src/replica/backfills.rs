@@ -10,9 +10,8 @@ use super::Replica;
 use super::accounts::RUN_BYTES;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
-use super::chains::RUN_ORIGINS_SINCE;
 use super::evolve::not_handled;
-use super::parameters::DEFERRED_REQUESTERS_SINCE;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
@@ -89,7 +88,9 @@ impl Replica {
     pub(super) fn ready_backfills(&self) -> impl Iterator<Item = CommandId> {
         let is_ready = |(id, backfill): &(&CommandId, &Backfill)| {
             let allowed = if backfill.left.is_empty() { 1 } else { backfill.concurrency };
-            self.format >= RUN_ORIGINS_SINCE && backfill.open < allowed && self.open_runs_of(**id) < allowed
+            self.supports(Capability::RunOrigins)
+                && backfill.open < allowed
+                && self.open_runs_of(**id) < allowed
         };
         self.backfills.iter().filter(is_ready).map(|(id, _)| *id)
     }
@@ -109,7 +110,7 @@ impl Replica {
                     open: 0,
                     left: instants.iter().copied().collect(),
                     correlation_id: record.header.correlation_id.clone(),
-                    requested_by: (self.format >= DEFERRED_REQUESTERS_SINCE)
+                    requested_by: (self.supports(Capability::DeferredRequesters))
                         .then(|| record.header.actor.clone()),
                 };
                 self.insert_backfill(*backfill, started);

@@ -24,9 +24,6 @@ use crate::task::definition::Overlap;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
-/// The format version from which tasks have a backlog, and a manual start beyond the limit is rejected, not skipped.
-pub(super) const BACKLOG_SINCE: u8 = 23;
-
 /// The jobs that a task lists. The rest of its places stay free for the occurrences of its schedule.
 const LISTED_JOBS_MAX: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2;
 

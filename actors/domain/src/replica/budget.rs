@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use super::Replica;
 use super::apply::ApplyContext;
+use crate::capability::Capability;
 use crate::identifier::TenantId;
 use crate::limits::{UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
 use crate::task::state::Task;
 
-/// The format version from which work is metered, and steps count against quotas.
-pub const METERED_SINCE: u8 = 23;
+crate::released::format_constant!(METERED_SINCE = Metering);
 /// The cost of hashing and applying a record, besides its bytes.
 pub(super) const RECORD_COST: usize = 256;
 /// The cost of parsing or printing one byte of JSON.
@@ -70,7 +70,7 @@ impl Task {
 
 impl Replica {
     pub(super) fn is_metered(&self) -> bool {
-        self.format >= METERED_SINCE
+        self.supports(Capability::Metering)
     }
 }
 

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use super::Replica;
 use super::apply::ApplyContext;
-use crate::change::{ChangeEvent, FORMAT, Lineage, Saved, SavedTask, Subject};
+use crate::capability::Capability;
+use crate::change::{ChangeEvent, Lineage, Saved, SavedTask, Subject};
 use crate::codec::Since;
 use crate::command::NewTask;
 use crate::event::Event;
@@ -75,7 +76,7 @@ impl ApplyContext<'_> {
     /// Records the value that a client's event is about to replace or delete.
     pub(super) fn record_previous_value(&mut self, tenant: TenantId, event: &Event) {
         if self.client.is_some()
-            && self.replica.format >= FORMAT
+            && self.replica.supports(Capability::ChangeHistory)
             && !matches!(event, Event::TaskCreated { .. })
             && let Some((subject, _)) = Subject::set_by(event)
             && let Some(before) = self.replica.saved(tenant, &subject)

@@ -12,13 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::deadline::{Deadline, DeadlineCheck, DeadlineEvent, DeadlineRule, Progress, Watch};
 use crate::event::{Event, SkipReason};
 use crate::execution::state::{Occurrence, Status};
+use crate::extension::SkipReasonExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
-use crate::monitor::{EXPECTED_PING_FORMAT, MonitorEvent};
+use crate::monitor::MonitorEvent;
 use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
@@ -231,7 +233,7 @@ impl Replica {
         }
         let key = record.event.task().map(|task| (tenant, task));
         let Some(key) = key.filter(|key| self.deadlines.tasks.contains_key(key)) else { return };
-        let watches_pings = self.format >= EXPECTED_PING_FORMAT;
+        let watches_pings = self.supports(Capability::ExpectedPings);
         let expected = self.monitors.get(key.0, key.1).and_then(|monitor| monitor.expectation);
         let overdue_ping = expected.filter(|ping| watches_pings && ping.is_overdue);
         let overdue_ping =
@@ -329,7 +331,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::OwnerDisabled { .. }
         | SkipReason::HostUnavailable { .. }
         | SkipReason::FailureLimit { .. }
-        | SkipReason::MemoryFull(_)
+        | SkipReason::Extension(SkipReasonExtension::MemoryFull(_))
         | SkipReason::QuotaReached { .. } => matches!(occurrence, Occurrence::Manual(_)),
     }
 }

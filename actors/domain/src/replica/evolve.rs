@@ -6,13 +6,14 @@ use std::sync::Arc;
 use super::accounts::{TASK_BYTES, size_of_value};
 use super::breakers::target_succeeded;
 use super::corrections::same_trigger;
-use super::parameters::DEFERRED_REQUESTERS_SINCE;
 use super::placement::Condition;
 use super::window::{CommandTimes, Window};
 use super::{Replica, Tenant};
+use crate::capability::Capability;
 use crate::command::Change;
 use crate::event::{Event, PauseCause};
 use crate::execution::state::{CancelCause, Execution, Grant, Holder, Occurrence, Stage, Status};
+use crate::extension::EventExtension;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::planted::{self, Bug};
 use crate::record::{ChainHead, Record};
@@ -21,10 +22,6 @@ use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::{LastExecution, Override, Stream, Task};
 use crate::timestamp::Timestamp;
-
-/// The format version from which the state tracks when a task was resumed, which instants it skipped, when a
-/// retry wait began, and how often the window was advanced.
-pub(super) const HISTORY_FIELDS_SINCE: u8 = 10;
 
 impl Replica {
     /// Applies a record to the state. Records must arrive in the order in which they were created.
@@ -67,6 +64,9 @@ impl Replica {
             Event::ZoneDataAdopted(version) => self.zone_data = version.clone(),
             Event::FormatAdopted(version, _) => {
                 self.adopt_memory_limits(*version, header.at);
+                if crate::planted::Defect::ForgetfulUpgrade.is_planted() {
+                    self.window = Window::default();
+                }
                 self.format = *version;
                 self.queue.adopt_format(*version);
             }
@@ -78,7 +78,7 @@ impl Replica {
             Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Change(event, _) => self.evolve_change(header.tenant, event),
-            Event::Memory(event, _) => self.memory.evolve(header.tenant, event),
+            Event::Extension(EventExtension::Memory(event, _)) => self.memory.evolve(header.tenant, event),
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),
@@ -91,7 +91,7 @@ impl Replica {
             Event::TenantAdded { number, name } => self.add_tenant(*number, name),
             Event::CommandAnswered { command, issued_at, idempotency, answer: response } => {
                 let times = CommandTimes { at: header.at, issued_at: *issued_at };
-                let is_compact = self.format >= crate::memory::FORMAT;
+                let is_compact = self.supports(Capability::MemoryLimits);
                 let remember = if is_compact { Window::remember_compactly } else { Window::remember };
                 remember(&mut self.window, times, header.tenant, *command, idempotency.as_ref(), response);
             }
@@ -172,7 +172,8 @@ impl Replica {
                 let rules = self.register_rules(tenant, rules);
                 self.chains.link(tenant, *task, rules.after.as_ref());
                 let Some(task) = self.tasks.get_mut(*slot) else { return };
-                if self.format >= HISTORY_FIELDS_SINCE && !same_trigger(&task.definition, definition) {
+                if Capability::HistoryFields.is_in(self.format) && !same_trigger(&task.definition, definition)
+                {
                     task.note_trigger(at);
                 }
                 self.named_hosts.release(tenant, &task.named_hosts());
@@ -276,7 +277,7 @@ impl Replica {
             }
             Event::TaskMissed { slot, first, last, next, .. }
             | Event::TaskSuppressed { slot, first, last, next, .. } => {
-                let task = self.tasks.get_mut(*slot).filter(|_| self.format >= HISTORY_FIELDS_SINCE);
+                let task = self.tasks.get_mut(*slot).filter(|_| Capability::HistoryFields.is_in(self.format));
                 task.into_iter().for_each(|task| task.note_passed(*first, *last));
                 self.settle(*slot, *last, *next, 0);
             }
@@ -289,7 +290,8 @@ impl Replica {
                     Change::Move { to } => overrides.insert(*at, Override::Move { to: *to, done: false }),
                     Change::Skip | Change::Restore => overrides.remove(at),
                 });
-                if matches!(change, Change::Move { .. }) && self.format >= DEFERRED_REQUESTERS_SINCE {
+                if matches!(change, Change::Move { .. }) && Capability::DeferredRequesters.is_in(self.format)
+                {
                     let actor = record.header.actor.clone();
                     task.activity.change(|activity| activity.moved_by.change(|all| all.insert(*at, actor)));
                 }
@@ -369,7 +371,7 @@ impl Replica {
                 self.move_to(&record.event, *execution, Stage::Running(grant), |open| open.attempts += 1);
             }
             Event::TaskRetry { execution, until, ended, .. } => {
-                let since = (self.format >= HISTORY_FIELDS_SINCE).then_some(at);
+                let since = (self.supports(Capability::HistoryFields)).then_some(at);
                 if let Some((open, items)) = self.executions.get(execution).zip(ended.failed_items.as_ref()) {
                     let before = size_of_value(open.retry_items.as_ref());
                     self.accounts.executions.replace(open.tenant, before, items.size());

@@ -2,6 +2,7 @@
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{Reopening, Report};
 use crate::event::{Event, RequeueCause};
@@ -15,9 +16,6 @@ use crate::response::{Accepted, Rejection};
 use crate::task::decide as task_rules;
 use crate::workflow::WorkflowRejection;
 
-/// The format since which lost attempts are counted.
-const LOSSES_SINCE: u8 = 16;
-
 impl Replica {
     /// Puts an open execution back into the queue.
     pub(super) fn evolve_requeue(&mut self, record: &Record, execution: ExecutionId, cause: RequeueCause) {
@@ -25,7 +23,7 @@ impl Replica {
         let back_of_queue = cause == RequeueCause::RetryDue;
         self.turns += u64::from(back_of_queue);
         let turns = self.turns;
-        let is_loss = self.format >= LOSSES_SINCE && cause.lost_token().is_some();
+        let is_loss = self.supports(Capability::CountedLosses) && cause.lost_token().is_some();
         self.move_to(&record.event, execution, Stage::Queued, |open| {
             open.queued_at = record.header.at;
             open.losses += u32::from(is_loss);

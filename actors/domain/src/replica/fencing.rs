@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::apply::ApplyContext;
 use super::shards::Transfer;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{CorrectionEvent, Event, ShardCheck};
 use crate::identifier::TenantId;
@@ -21,8 +22,7 @@ use crate::record::Record;
 use crate::response::Accepted;
 use crate::timestamp::Timestamp;
 
-/// The format version from which fencing tokens have an offset.
-pub const TOKEN_OFFSET_SINCE: u8 = 23;
+crate::released::format_constant!(TOKEN_OFFSET_SINCE = TokenOffset);
 /// The time reaches this in the year 2246. It leaves room for 2^48 records.
 const OFFSET_MAX: u64 = (1 << 53) - (1 << 48);
 
@@ -136,7 +136,7 @@ impl Replica {
 impl ApplyContext<'_> {
     /// Records that a tenant, or the whole cluster, continues from an earlier state.
     pub(super) fn record_restore(&mut self, tenant: TenantId, has_files: bool) {
-        if self.replica.format >= TOKEN_OFFSET_SINCE {
+        if self.replica.supports(Capability::TokenOffset) {
             let token_offset = u64::try_from(self.at.0).unwrap_or(0).saturating_mul(1_000).min(OFFSET_MAX);
             self.record(
                 tenant,

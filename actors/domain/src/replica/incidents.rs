@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
 use super::notifications::StoredNotification;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::incident::{
-    Acknowledgement, CATCH_UP_FORMAT, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome,
-    Policy, Selection, Subject, Tracker,
+    Acknowledgement, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome, Policy, Selection,
+    Subject, Tracker,
 };
 use crate::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
 use crate::notification::NotificationEvent;
@@ -86,7 +87,7 @@ impl ApplyContext<'_> {
             IncidentRequest::Discard { message, .. } => require_message(*message, tracker.discard(*message))?,
         };
         let catch_up = match request {
-            _ if events.is_empty() || self.replica.format() < CATCH_UP_FORMAT => None,
+            _ if events.is_empty() || !self.replica.supports(Capability::MessageCatchUp) => None,
             IncidentRequest::Configure(_) => Some((None, true)),
             IncidentRequest::Report { destination, message, .. } => events
                 .iter()

@@ -8,9 +8,8 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
-use super::backlog::BACKLOG_SINCE;
-use super::unattended::UNATTENDED_SINCE;
 use crate::agent::AgentEvent;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult, ExecutionClaim, LeaseEnd};
 use crate::event::{Event, PlacementEvent, RequeueCause};
@@ -138,7 +137,7 @@ impl ApplyContext<'_> {
             if *until <= self.at && self.replica.queue.attendance(*tenant, queue) == Some(*until) {
                 let queue = queue.clone();
                 // The queue may be empty by now, or its worker may be busy.
-                let event = if self.replica.format >= UNATTENDED_SINCE {
+                let event = if self.replica.supports(Capability::UnattendedQueues) {
                     PlacementEvent::QueueAttendanceExpired { queue, since: Since }
                 } else {
                     PlacementEvent::QueueUnattended { queue }
@@ -188,7 +187,8 @@ impl ApplyContext<'_> {
         let (open, grant) = self.held(id, token, false)?;
         self.end_attempt(&open, &grant, outcome.clone(), artifacts);
         let is_queued = self.replica.executions.get(&id).is_some_and(|open| open.stage == Stage::Queued);
-        if *outcome == AttemptOutcome::NotStarted && is_queued && self.replica.format >= BACKLOG_SINCE {
+        if *outcome == AttemptOutcome::NotStarted && is_queued && self.replica.supports(Capability::Backlogs)
+        {
             // The same worker would lease it again at once.
             let delay = RETURN_DELAY_MIN.0 << open.attempts.saturating_sub(1).min(u8::BITS);
             let until = self.at.plus(Span(delay).min(RETURN_DELAY_MAX));
@@ -244,7 +244,7 @@ impl ApplyContext<'_> {
         outcome: AttemptOutcome,
         artifacts: &[Artifact],
     ) {
-        let owes_report = self.replica.format >= test_history::FORMAT
+        let owes_report = self.replica.supports(Capability::TestHistory)
             && open.retry_items.as_ref().and_then(Sealed::text).is_some_and(test_history::names_cases);
         let outcome = match outcome {
             AttemptOutcome::Succeeded(result) if owes_report && !test_history::has_results(artifacts) => {

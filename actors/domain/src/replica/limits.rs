@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Replica;
 use super::apply::ApplyContext;
 use super::placement::{BreakerState, ConcurrencyLimit};
-use super::unattended::UNATTENDED_SINCE;
+use crate::capability::Capability;
 use crate::event::{Event, PlacementEvent};
 use crate::execution::state::Status;
 use crate::identifier::{ExecutionId, TenantId};
@@ -51,7 +51,7 @@ impl Replica {
                     self.queue.attend(tenant, queue, *until);
                 }
             }
-            PlacementEvent::QueueUnattended { queue } if self.format >= UNATTENDED_SINCE => {
+            PlacementEvent::QueueUnattended { queue } if self.supports(Capability::UnattendedQueues) => {
                 self.queue.set_reported(tenant, queue, true);
             }
             PlacementEvent::QueueUnattended { queue }

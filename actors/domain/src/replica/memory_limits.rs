@@ -12,13 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::apply::ApplyContext;
+use crate::capability::Capability;
 use crate::codec::{self, Since};
 use crate::command::{Request, TaskChange};
 use crate::event::Event;
+use crate::extension::{EventExtension, RejectionExtension};
 use crate::hook::HookRequest;
 use crate::identifier::{NodeId, TaskId, TenantId};
-use crate::memory::{FORMAT, MemoryEvent, MemoryLimits, MemoryPressure, MemoryRequest, MemorySettings};
-use crate::planted::{self, Bug};
+use crate::memory::{MemoryEvent, MemoryLimits, MemoryPressure, MemoryRequest, MemorySettings};
+use crate::planted::Defect;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
 use crate::timer::TimerRequest;
@@ -95,7 +97,7 @@ impl Replica {
 
     /// Enforces the limits in a new cluster. An upgraded one may already hold more, so it only warns.
     pub(super) fn adopt_memory_limits(&mut self, version: u8, at: Timestamp) {
-        if self.format == codec::OLDEST && version >= FORMAT {
+        if self.format == codec::OLDEST && Capability::MemoryLimits.is_in(version) {
             self.memory.settings.is_enforced =
                 self.tasks.iter().all(|task| at.since(task.created_at) < NEW_CLUSTER_AGE_MAX);
         }
@@ -125,7 +127,7 @@ impl Replica {
     }
 
     fn enforced_pressure(&self, tenant: Option<TenantId>, percent: u64) -> Option<MemoryPressure> {
-        let is_enforced = self.memory.settings.is_enforced && !planted::has(Bug::IgnoredMemoryLimit);
+        let is_enforced = self.memory.settings.is_enforced && !Defect::IgnoredMemoryLimit.is_planted();
         if is_enforced { self.pressure(tenant, percent) } else { None }
     }
 
@@ -155,10 +157,12 @@ impl Replica {
     /// Rejects a client's request that would add to a full account.
     ///
     /// # Errors
-    /// [`Rejection::MemoryFull`].
+    /// [`RejectionExtension::MemoryFull`].
     pub fn check_memory(&self, tenant: TenantId, request: &Request) -> Result<(), Rejection> {
         match self.full_account(Some(tenant)) {
-            Some(pressure) if self.adds_work(tenant, request) => Err(Rejection::MemoryFull(pressure, Since)),
+            Some(pressure) if self.adds_work(tenant, request) => {
+                Err(Rejection::Extension(RejectionExtension::MemoryFull(pressure, Since)))
+            }
             _ => Ok(()),
         }
     }
@@ -235,7 +239,9 @@ impl ApplyContext<'_> {
         }
 
         for (tenant, event) in self.replica.memory_changes() {
-            self.as_scheduler(|step| step.record(tenant, Event::Memory(Box::new(event), Since)));
+            self.as_scheduler(|step| {
+                step.record(tenant, Event::Extension(EventExtension::Memory(Box::new(event), Since)))
+            });
         }
         Accepted::Done
     }
@@ -252,6 +258,6 @@ impl ApplyContext<'_> {
         };
         let event =
             MemoryEvent::LimitsSet { settings, limits: MemoryLimits { cluster_bytes, tenant_bytes }, node };
-        self.record(TenantId::CLUSTER, Event::Memory(Box::new(event), Since));
+        self.record(TenantId::CLUSTER, Event::Extension(EventExtension::Memory(Box::new(event), Since)));
     }
 }

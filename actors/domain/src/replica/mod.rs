@@ -114,6 +114,7 @@ pub use tenants::Deletion;
 use users::UsageCounts;
 use window::Window;
 
+use crate::capability::Capability;
 use crate::codec;
 use crate::configuration::Settings;
 use crate::execution::state::Execution;
@@ -421,6 +422,12 @@ impl Replica {
     #[must_use]
     pub fn format(&self) -> u8 {
         self.format
+    }
+
+    /// Whether the cluster's format has a capability.
+    #[must_use]
+    pub fn supports(&self, capability: Capability) -> bool {
+        capability.is_in(self.format)
     }
 
     /// Bulks whose parts are staged and that are not committed, with the instant of their first part.

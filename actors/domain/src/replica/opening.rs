@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::evolve::not_handled;
+use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence, Stage};
@@ -13,10 +14,6 @@ use crate::task::decide::OpenExecutions;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
-use crate::workflow::NUMBERS_FORMAT;
-
-/// The format version from which executions record who requested them.
-const REQUESTERS_SINCE: u8 = 13;
 
 /// The definition that an execution runs.
 struct Source {
@@ -41,7 +38,7 @@ impl Replica {
     /// Gives the next number to a run that an event creates.
     pub(super) fn number_run(&self, task: &Task, event: &mut Event) {
         if let Event::TaskScheduled { execution, number, .. } = event
-            && self.format >= NUMBERS_FORMAT
+            && self.supports(Capability::RunNumbers)
             && !execution.is_step()
         {
             *number = task.activity.last_number + 1;
@@ -82,7 +79,7 @@ impl Replica {
         };
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
-        let actor = actor.filter(|actor| self.format >= REQUESTERS_SINCE && !actor.is_empty());
+        let actor = actor.filter(|actor| self.supports(Capability::Requesters) && !actor.is_empty());
         let mut execution = Execution {
             id,
             task,

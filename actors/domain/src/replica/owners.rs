@@ -5,15 +5,13 @@
 //! Attempts that are running are left to finish.
 
 use super::apply::ApplyContext;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::CancelCause;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::response::Rejection;
 use crate::task::state::Task;
-
-/// The format version from which manual starts and open executions are covered, and not only occurrences.
-const ENFORCED_SINCE: u8 = 15;
 
 impl ApplyContext<'_> {
     /// Refuses a manual run, retry or backfill of a task whose owner is disabled.
@@ -48,6 +46,7 @@ impl ApplyContext<'_> {
     }
 
     fn has_disabled_owner(&self, task: &Task) -> bool {
-        self.replica.format() >= ENFORCED_SINCE && self.replica.security.is_disabled(task.tenant, &task.owner)
+        self.replica.supports(Capability::OwnerEnforcement)
+            && self.replica.security.is_disabled(task.tenant, &task.owner)
     }
 }

@@ -17,9 +17,6 @@ use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::template;
 
-/// The format version from which moves, backfills and joins remember who caused them.
-pub(super) const DEFERRED_REQUESTERS_SINCE: u8 = 23;
-
 impl Replica {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.

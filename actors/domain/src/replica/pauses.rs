@@ -2,7 +2,7 @@
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
-use super::evolve::HISTORY_FIELDS_SINCE;
+use crate::capability::Capability;
 use crate::event::{Event, PauseCause};
 use crate::identifier::TaskId;
 use crate::limits::PAUSES_PER_COMMAND_MAX;
@@ -72,7 +72,7 @@ impl Replica {
             // Resuming a task acknowledges its failures.
             task.failures = 0;
             // Until every member can store this field, all of them settle paused occurrences without it.
-            if self.format >= HISTORY_FIELDS_SINCE {
+            if Capability::HistoryFields.is_in(self.format) {
                 task.activity.change(|activity| activity.resumed_at = at);
             }
         }

@@ -15,6 +15,7 @@ use super::accounts::{RUN_BYTES, Tally};
 use super::apply::{ApplyContext, check_limit};
 use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use super::evolve::not_handled;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Distribution, Event};
 use crate::execution::state::Occurrence;
@@ -207,7 +208,7 @@ impl Replica {
                     sender: sender.clone(),
                     correlation_id: header.correlation_id.clone(),
                     publisher: Some(header.actor.clone())
-                        .filter(|actor| self.format >= crate::workflow::FORMAT && !actor.is_empty()),
+                        .filter(|actor| self.supports(Capability::Workflows) && !actor.is_empty()),
                 };
                 self.publications.keep(*event, publication);
             }

@@ -14,6 +14,7 @@ use super::slots::Slots;
 use crate::codec::Since;
 use crate::event::{Event, PlacementEvent, SkipReason};
 use crate::execution::state::{Execution, Occurrence};
+use crate::extension::SkipReasonExtension;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::planted::{self, Bug};
@@ -198,7 +199,11 @@ impl ApplyContext<'_> {
             _ => false,
         };
         if self.replica.enforces_memory_limits() && events.iter().any(is_full) {
-            return task_rules::skip_run(events, next, SkipReason::MemoryFull(Since));
+            return task_rules::skip_run(
+                events,
+                next,
+                SkipReason::Extension(SkipReasonExtension::MemoryFull(Since)),
+            );
         }
         events
     }

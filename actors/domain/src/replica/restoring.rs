@@ -14,24 +14,21 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::apply::ApplyContext;
-use super::fencing::TOKEN_OFFSET_SINCE;
 use super::placement::Condition;
 use crate::activity::Activity;
+use crate::capability::Capability;
 use crate::event::{Distribution, Event, RequeueCause};
 use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use crate::record::Record;
-use crate::shard::{self, ShardRequest, ShardStep};
+use crate::shard::{ShardRequest, ShardStep};
 use crate::task::decide as task_rules;
 use crate::task::definition::{Delivery, MisfirePolicy};
 use crate::task::plan::{self, Delay, Timetable, TimetableError};
 use crate::task::rules::Timing;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Stamp, Timestamp};
-
-/// The format version from which the log records activities.
-const ACTIVITIES_SINCE: u8 = 13;
 
 impl Replica {
     /// Applies the [`ShardStep::Relocate`] steps of tenants that have moved since the backup, as the entry at `index`,
@@ -42,7 +39,7 @@ impl Replica {
         for request in requests {
             if let ShardStep::Relocate { shard, left_in } = &request.step {
                 // The backup may be older than the upgrade that made the move possible.
-                step.adopt_format(shard::FORMAT);
+                step.adopt_format(Capability::Shards.since());
                 step.relocate(request, shard, *left_in);
             }
         }
@@ -60,8 +57,8 @@ impl Replica {
     ) -> Vec<Record> {
         let mut records = Vec::new();
         let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
-        if format_max >= TOKEN_OFFSET_SINCE {
-            step.adopt_format(TOKEN_OFFSET_SINCE);
+        if Capability::TokenOffset.is_in(format_max) {
+            step.adopt_format(Capability::TokenOffset.since());
         }
         step.record_restore(TenantId::CLUSTER, has_files);
         records
@@ -89,7 +86,7 @@ impl Replica {
     /// Records nothing if members may be too old to read it.
     pub fn note_restored(&mut self, index: u64, stamp: Stamp, activity: Activity) -> Vec<Record> {
         let mut records = Vec::new();
-        if self.format() >= ACTIVITIES_SINCE {
+        if self.supports(Capability::Activities) {
             // A single activity cannot exceed the limit.
             let _ = ApplyContext::new(self, index, stamp, None, &mut records).note(&[activity]);
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use crate::activity::Activity;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::grant::{GRANTS_MAX, StoredGrant};
@@ -23,10 +24,7 @@ use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, Secur
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
-/// The version of the formats since which users can be disabled.
-const DISABLED_SINCE: u8 = 13;
-/// The format version from which an API key counts as its creator in approvals.
-pub const KEY_CREATORS_SINCE: u8 = 23;
+crate::released::format_constant!(KEY_CREATORS_SINCE = KeyCreators);
 
 /// A stored secret and who last set it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -254,7 +252,7 @@ impl Replica {
     }
 
     pub(super) fn evolve_security(&mut self, record: &Record, event: &SecurityEvent) {
-        if self.format >= KEY_CREATORS_SINCE {
+        if self.supports(Capability::KeyCreators) {
             self.note_key_creator(record, event);
         }
         let tenant = record.header.tenant;
@@ -452,7 +450,7 @@ impl ApplyContext<'_> {
             SecurityRequest::CreateApiKey { key, .. } => (&key.name, false),
             _ => return,
         };
-        if self.replica.format() >= DISABLED_SINCE {
+        if self.replica.supports(Capability::DisabledUsers) {
             self.set_disabled(&ApiKey::subject(name).into(), is_disabled);
         }
     }

@@ -17,7 +17,7 @@ use super::alerts::Alerts;
 use super::backfills::Backfill;
 use super::backlog::Backlogs;
 use super::bloom_index::BloomIndex;
-use super::budget::{Budget, METERED_SINCE};
+use super::budget::Budget;
 use super::bulk::Bulk;
 use super::calendars::{Calendars, CalendarsSnapshot};
 use super::chains::{self, Chains, WorkflowRun, Workflows};
@@ -39,11 +39,12 @@ use super::security::Security;
 use super::shards::Shards;
 use super::slots::{CHUNK, Chunk, Slots};
 use super::snapshot_executions::{read_executions, write_executions};
-use super::snapshot_parts::{BOUNDED_PARTS_SINCE, PART_BYTES, PartWriter, read_part, read_part_if};
+use super::snapshot_parts::{PART_BYTES, PartWriter, read_part, read_part_if};
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
 use super::{Deletion, Replica, Tenant};
+use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::Settings;
 use crate::execution::binding::Binding;
@@ -404,7 +405,7 @@ impl Snapshot {
         for chunk in self.tasks.chunks() {
             writer.put(&**chunk)?;
         }
-        if self.format >= BOUNDED_PARTS_SINCE {
+        if Capability::BoundedSnapshots.is_in(self.format) {
             write_executions(&self.executions, &self.tasks, writer)?;
         } else {
             for execution in self.executions.values() {
@@ -443,8 +444,10 @@ impl Snapshot {
 
     /// The execution with the large item that the state leaves out, if the format needs it in the snapshot.
     fn with_item(&self, open: &Execution) -> Option<Execution> {
-        let binding =
-            open.binding.as_ref().filter(|it| self.format < METERED_SINCE && it.matrix.is_none())?;
+        let binding = open
+            .binding
+            .as_ref()
+            .filter(|it| !Capability::Metering.is_in(self.format) && it.matrix.is_none())?;
         let run = self.workflows.binary_search_by_key(&open.run(), |(id, _)| *id).ok()?;
         let matrix = Some(Sealed::in_clear(self.workflows[run].1.item_of(open.occurrence)?.into_bytes()));
         Some(Execution { binding: Some(Arc::new(Binding { matrix, ..(**binding).clone() })), ..open.clone() })

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::opening::share_names;
 use super::slots::Slots;
 use super::snapshot::SnapshotError;
-use super::snapshot_parts::{BOUNDED_PARTS_SINCE, PartWriter, read_part};
+use super::snapshot_parts::{PartWriter, read_part};
+use crate::capability::Capability;
 use crate::codec::CodecError;
 use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage};
@@ -141,7 +142,7 @@ pub(super) fn read_executions(
     let mut all = BTreeMap::new();
     let mut expected = Expected { tasks, written: BTreeMap::new() };
     for _ in 0..count {
-        let Part(mut open, rules, definition) = if format >= BOUNDED_PARTS_SINCE {
+        let Part(mut open, rules, definition) = if Capability::BoundedSnapshots.is_in(format) {
             read_part(WHAT, reader)?
         } else {
             read_whole(&expected, reader)?

@@ -11,10 +11,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::snapshot::SnapshotError;
+use crate::capability::Capability;
 use crate::codec;
 
-/// The format version from which parts are bounded, and executions do not repeat their definitions.
-pub(super) const BOUNDED_PARTS_SINCE: u8 = 24;
 /// The longest part of those formats.
 pub(super) const PART_BYTES: usize = 1024 * 1024;
 /// The bit of a length which says that the value continues in the next part.
@@ -34,7 +33,7 @@ impl<'a> PartWriter<'a> {
     }
 
     pub(super) fn put<T: Serialize>(&mut self, value: &T) -> io::Result<()> {
-        if self.format < BOUNDED_PARTS_SINCE {
+        if !Capability::BoundedSnapshots.is_in(self.format) {
             self.part = codec::encode(value);
         } else {
             codec::encode_to(self.format, value, self)?;

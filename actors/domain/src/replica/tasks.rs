@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::apply::{ApplyContext, check_limit};
-use super::backlog::BACKLOG_SINCE;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
+use crate::capability::Capability;
 use crate::command::{Change, Due, NewTask, Replanned};
 use crate::event::Event;
 use crate::execution::binding::Binding;
@@ -175,7 +175,7 @@ impl ApplyContext<'_> {
             // The proposer repeats it in a later entry.
             return Err(Rejection::Overdue { due: self.at });
         }
-        if self.replica.format >= BACKLOG_SINCE {
+        if self.replica.supports(Capability::Backlogs) {
             if current.takes_jobs() {
                 return self.record_jobs(task, [parameters].into_iter());
             }

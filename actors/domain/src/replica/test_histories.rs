@@ -2,6 +2,7 @@
 
 use super::Replica;
 use super::apply::{ApplyContext, check_limit};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Occurrence;
@@ -10,7 +11,7 @@ use crate::planted::{self, Bug};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
-use crate::test_history::{FORMAT, PART_BYTES_MAX, TestHistoryHead, TestRecordPart, UNRECORDED_RUNS_MAX};
+use crate::test_history::{PART_BYTES_MAX, TestHistoryHead, TestRecordPart, UNRECORDED_RUNS_MAX};
 
 impl ApplyContext<'_> {
     pub(super) fn record_tests(&mut self, part: &TestRecordPart) -> Result<Accepted, Rejection> {
@@ -41,7 +42,7 @@ impl Replica {
                 }
             });
         } else if record.event.has_test_results()
-            && self.format >= FORMAT
+            && self.supports(Capability::TestHistory)
             && (matches!(record.event, Event::TaskRetry { .. }) || !planted::has(Bug::UnrecordedTestResults))
             && let Some(open) = record.event.execution().and_then(|id| self.executions.get(&id))
         {

@@ -14,8 +14,7 @@ use crate::identifier::TenantId;
 use crate::limits::ATTENDANCES_PER_COMMAND_MAX;
 use crate::response::{Accepted, Rejection};
 
-/// The format version from which `QueueUnattended` means that work waits with no worker.
-pub const UNATTENDED_SINCE: u8 = 17;
+crate::released::format_constant!(UNATTENDED_SINCE = UnattendedQueues);
 
 impl ApplyContext<'_> {
     /// Records the queues that became unattended, and those that no longer are.

@@ -17,11 +17,12 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::Replica;
 use super::apply::ApplyContext;
-use super::evolve::HISTORY_FIELDS_SINCE;
 use super::responses::{Encoded, Entry, RequestId, Responses};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{Client, Idempotency};
 use crate::event::Event;
+use crate::extension::RejectionExtension;
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
 use crate::planted::{self, Bug};
@@ -75,7 +76,10 @@ fn start_of(digest: &[u8]) -> u64 {
 fn binds_key(response: &CommandResponse) -> bool {
     match &response.outcome {
         Ok(accepted) => *accepted != Accepted::Leased(Vec::new()),
-        Err(rejection) => !matches!(rejection, Rejection::TooMany { .. } | Rejection::MemoryFull(..)),
+        Err(rejection) => !matches!(
+            rejection,
+            Rejection::TooMany { .. } | Rejection::Extension(RejectionExtension::MemoryFull(..))
+        ),
     }
 }
 
@@ -351,7 +355,7 @@ impl Replica {
         self.window.expire(commands, keys, &|entry| {
             matches!(entry.response.decode().outcome, Ok(Accepted::Leased(all)) if all.iter().any(|(id, token)| token_of(*id) == Some(*token)))
         });
-        if self.format >= HISTORY_FIELDS_SINCE {
+        if self.supports(Capability::HistoryFields) {
             self.window.tick(at);
         }
         // A proposal that rests on older read models is refused as expired from here on.
@@ -363,7 +367,7 @@ impl Replica {
 impl ApplyContext<'_> {
     pub(super) fn advance_window(&mut self, commands: Timestamp, keys: Timestamp) -> Accepted {
         // Ticks are counted only once every member supports them.
-        let counted = self.replica.format >= HISTORY_FIELDS_SINCE;
+        let counted = self.replica.supports(Capability::HistoryFields);
         let (commands, keys) =
             if counted { self.replica.window.within(commands, keys) } else { (commands, keys) };
         self.record(TenantId::CLUSTER, Event::WindowAdvanced { commands, keys });

@@ -10,6 +10,7 @@ use super::apply::{ApplyContext, check_limit};
 use super::evolve::not_handled;
 use super::placement::{Condition, Worker};
 use crate::agent::node_host;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::WorkerCapabilities;
 use crate::configuration::{SettingChange, Settings};
@@ -24,14 +25,11 @@ use crate::timestamp::{Span, Timestamp};
 /// this.
 const INITIAL_NODE_LEASE: Span = Span::seconds(3);
 
-/// The format since which a known worker that joins again changes its slots and capabilities.
-const RECONFIGURED_SINCE: u8 = 16;
-
 impl Replica {
     /// Whether a worker's slots and capabilities can change while it runs.
     #[must_use]
     pub fn can_reconfigure_workers(&self) -> bool {
-        self.format() >= RECONFIGURED_SINCE
+        self.supports(Capability::WorkerReconfiguration)
     }
 
     /// Whether joining again with these slots and capabilities would change a worker.

@@ -9,8 +9,7 @@ use crate::identifier::TaskId;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
-/// The format version that [`Trigger::Rrule`] requires.
-pub const RRULE_FORMAT: u8 = 18;
+crate::released::format_constant!(RRULE_FORMAT = RecurrenceRules);
 
 /// The condition under which a task is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +67,7 @@ pub enum Trigger {
         /// The policy for daylight saving transitions.
         dst: Dst,
         /// The format version that added this trigger.
-        since: Since<RRULE_FORMAT>,
+        since: Since<18>,
     },
     /// When one of its [timers](crate::timer) is due.
     Timer {

@@ -13,8 +13,7 @@ pub use self::messages::{
 };
 pub use self::pending::{PendingTimers, Timer};
 
-/// The format version that added timers.
-pub const FORMAT: u8 = 21;
+crate::released::format_constant!(FORMAT = Timers);
 /// Bytes of a key.
 pub const KEY_BYTES_MAX: usize = 255;
 /// Timers that one command sets.

@@ -19,7 +19,5 @@ pub use messages::{
 };
 pub use plan::{Plan, PlannedStep};
 
-/// The format version that added workflows and parameters.
-pub const FORMAT: u8 = 19;
-/// The format version from which runs have numbers, and the error of a failed run names its cause.
-pub const NUMBERS_FORMAT: u8 = 23;
+crate::released::format_constant!(FORMAT = Workflows);
+crate::released::format_constant!(NUMBERS_FORMAT = RunNumbers);

@@ -1,9 +1,10 @@
 //! Recurrence rules: cases worked out from the calendar, and equivalence with cron around clock changes.
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{LocalClock, Schedule, ScheduleError, describe};
-use escapement_domain::task::trigger::{Dst, Fold, Gap, RRULE_FORMAT, Syntax, Trigger};
+use escapement_domain::task::trigger::{Dst, Fold, Gap, Syntax, Trigger};
 use escapement_domain::timestamp::Timestamp;
 
 /// A Friday.
@@ -201,6 +202,6 @@ fn a_rule_is_described_in_words() {
 fn a_rule_is_stored_in_the_format_that_added_it() {
     let trigger = trigger("FREQ=DAILY", START, "UTC", Dst::default());
     let bytes = codec::encode(&trigger);
-    assert_eq!(bytes[0], RRULE_FORMAT);
+    assert_eq!(bytes[0], Capability::RecurrenceRules.since());
     assert_eq!(codec::decode::<Trigger, 1_024>("trigger", &bytes), Ok(trigger));
 }

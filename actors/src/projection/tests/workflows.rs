@@ -1,5 +1,6 @@
 //! A workflow has one history: its steps are found by id and by run, and stay as long as their run.
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Reopening, Request};
 use escapement_domain::execution::state::Status;
@@ -7,7 +8,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Axis, FORMAT, KeptStep, RecalledWorkflow, Step, StepWork};
+use escapement_domain::workflow::{Axis, KeptStep, RecalledWorkflow, Step, StepWork};
 
 use super::*;
 
@@ -16,7 +17,9 @@ fn start(world: &mut World, items: u32) -> (Projections, ExecutionId) {
     let storage = Arc::new(FakeStorage::default());
     let projections =
         Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
-    world.scheduler(Request::AdoptFormat { version: FORMAT, since: Since }).expect("supported");
+    world
+        .scheduler(Request::AdoptFormat { version: Capability::Workflows.since(), since: Since })
+        .expect("supported");
     world.join(1_000);
     let step = |name| Step::new(name, StepWork::Action(world::definition().action));
     let values = Axis::Values(format!("{:?}", (0..items).collect::<Vec<_>>()));

@@ -3,6 +3,7 @@
 use actix_web::http::StatusCode;
 use actix_web::http::header::HeaderMap;
 use escapement_domain::agent::AgentRejection;
+use escapement_domain::extension::RejectionExtension;
 use escapement_domain::hook::HookRejection;
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::ShardRejection;
@@ -89,7 +90,10 @@ impl From<Rejection> for Problem {
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
-            Rejection::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
+            Rejection::Extension(RejectionExtension::MemoryFull(..)) => {
+                unprocessable("quota_reached", "Memory limit reached")
+            }
+            Rejection::Extension(_) => unprocessable("rejected", "Request rejected"),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
             Rejection::ChangeRefused { pointer, cause, .. } => {
                 Self::from((**cause).clone()).at_pointer(pointer)

@@ -13,6 +13,7 @@ use escapement_actors::machine::Machine;
 use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
 use escapement_actors::projection::{PruneGuard, pack, read_base};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
@@ -20,7 +21,6 @@ use escapement_domain::replica::Replica;
 use escapement_domain::replica::snapshot::Snapshot;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
-use escapement_store::ENCRYPTED_SINCE;
 use tokio_util::sync::CancellationToken;
 
 use super::attempt_files::FileSource;
@@ -83,7 +83,7 @@ impl Contents {
     /// key, or while a member runs a release that could not read it.
     #[must_use]
     pub fn encrypted(self, vault: &Vault, entropy: &dyn Entropy) -> Self {
-        let is_known = self.state.format() >= ENCRYPTED_SINCE;
+        let is_known = Capability::Encryption.is_in(self.state.format());
         self.under(is_known.then(|| DataKeys::fresh(vault, entropy)).flatten())
     }
 

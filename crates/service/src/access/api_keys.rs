@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::limits::API_KEY_USE_RECORD_INTERVAL;
-use escapement_domain::replica::security::{KEY_CREATORS_SINCE, StoredApiKey};
+use escapement_domain::replica::security::StoredApiKey;
 use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits, SecurityRequest};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::ValidationError;
@@ -17,10 +18,6 @@ use super::AccessService;
 use super::input::api_key_name;
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::secrets::service as secrets;
-
-/// The format version that introduced key limits.
-const KEY_LIMITS_FORMAT: u8 = 13;
 
 /// The settings of a new key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,18 +89,17 @@ impl<'a> AccessService<'a> {
         let given = |permission: &&Permission| input.roles.iter().any(|role| role.has(**permission));
         Permission::ALL.iter().filter(given).try_for_each(|permission| caller.may(*permission))?;
         api_key_name(&input.name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require_format(secrets::FORMAT, "API keys").await?;
+        self.require(Capability::Secrets, "API keys").await?;
         self.await_readable(Consistency::Linearizable).await?;
         self.may_name_key(caller, &input.name)?;
         if input.limits != KeyLimits::default() {
-            self.require_format(KEY_LIMITS_FORMAT, "API keys that are limited to queues, labels or calls")
+            self.require(Capability::KeyLimits, "API keys that are limited to queues, labels or calls")
                 .await?;
         }
         if !input.limits.host_labels.is_empty() {
-            self.require_format(escapement_domain::agent::FORMAT, "API keys that are limited to host labels")
-                .await?;
+            self.require(Capability::Agents, "API keys that are limited to host labels").await?;
         }
-        let is_recorded = self.deps.machine.read(|replica| replica.format() >= KEY_CREATORS_SINCE);
+        let is_recorded = self.deps.machine.supports(Capability::KeyCreators);
         let unvouched =
             input.roles.iter().filter(|role| is_recorded && !self.vouches_for(caller, role.name()));
         let unvouched_roles = unvouched.map(|role| role.name().into()).collect();
@@ -150,7 +146,7 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn revoke_api_key(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require_format(secrets::FORMAT, "API keys").await?;
+        self.require(Capability::Secrets, "API keys").await?;
         let request = SecurityRequest::RevokeApiKey { name: name.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{check_name, labels};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::grant::{FORMAT, GROUP_SUBJECT, Grant, StoredGrant};
+use escapement_domain::grant::{GROUP_SUBJECT, Grant, StoredGrant};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
 use escapement_domain::security::{API_KEY_SUBJECT, SecurityRequest};
@@ -143,7 +144,7 @@ impl<'a> AccessService<'a> {
         if self.deps.machine.read(is_limited) {
             return Err(invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
         }
-        self.require_format(FORMAT, "grants").await?;
+        self.require(Capability::Grants, "grants").await?;
         grant.is_vouched = self.vouches_for(caller, &grant.role);
         let is_new = self.grants(caller).await?.iter().all(|(other, _)| **other != *name);
         let request = SecurityRequest::PutGrant { name: name.into(), grant, since: Since };
@@ -171,7 +172,7 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn revoke_grant(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require_format(FORMAT, "grants").await?;
+        self.require(Capability::Grants, "grants").await?;
         let request = SecurityRequest::RevokeGrant { name: name.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::RevokedToken;
@@ -16,9 +17,6 @@ use escapement_security::Permission;
 use super::AccessService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-
-/// The format version that introduced revoked tokens.
-const FORMAT: u8 = 13;
 
 /// A revoked token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +44,7 @@ impl<'a> AccessService<'a> {
         expires_at: Option<Timestamp>,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require_format(FORMAT, "revoked tokens").await?;
+        self.require(Capability::RevokedTokens, "revoked tokens").await?;
         let request = SecurityRequest::RevokeToken { id: id.into(), expires_at, since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

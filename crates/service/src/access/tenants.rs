@@ -2,6 +2,7 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::response::Accepted;
@@ -13,9 +14,6 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::tasks::bulk::part_key;
 
-/// The format version that introduced tenant deletion.
-const FORMAT: u8 = 13;
-
 impl<'a> AccessService<'a> {
     /// Deletes a tenant and everything in it. A tenant with many tasks is deleted in steps; if the call is
     /// interrupted, call it again.
@@ -25,7 +23,7 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn delete_tenant(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require_format(FORMAT, "deletions of tenants").await?;
+        self.require(Capability::TenantDeletion, "deletions of tenants").await?;
         self.barrier().await?;
         let will_be_rejected = self.deps.machine.read(|replica| {
             replica

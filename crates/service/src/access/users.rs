@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::DisabledUser;
@@ -18,9 +19,6 @@ use escapement_security::{Permission, Principal, TokenError};
 use super::AccessService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-
-/// The format version that introduced disabled users.
-const FORMAT: u8 = 13;
 
 /// A disabled user, whose tasks do not run and whose tokens are rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +50,7 @@ impl<'a> AccessService<'a> {
                 faults: vec![ValidationError { pointer: "/subject".into(), detail }],
             });
         }
-        self.require_format(FORMAT, "disabled users").await?;
+        self.require(Capability::DisabledUsers, "disabled users").await?;
         let subject = subject.into();
         let since = Since;
         let request = match is_disabled {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::agent::{
-    Agent, AgentRejection, AgentRequest, FORMAT, Labels, agent_id, is_node_host, node_host,
+    Agent, AgentRejection, AgentRequest, Labels, agent_id, is_node_host, node_host,
 };
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -177,9 +178,9 @@ impl<'a> AgentService<'a> {
         request: AgentRequest,
         missing: AgentRejection,
     ) -> Result<(), ServiceError> {
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::Agents) {
             self.barrier().await?;
-            if self.deps.machine.read(Replica::format) < FORMAT {
+            if !self.deps.machine.supports(Capability::Agents) {
                 return Err(Rejection::Agent(missing, Since).into());
             }
         }

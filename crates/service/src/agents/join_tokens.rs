@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::{AgentRejection, AgentRequest, FORMAT, JoinToken, TOKEN_NAMES_SINCE};
+use escapement_domain::agent::{AgentRejection, AgentRequest, JoinToken};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_formats::json::ValidationError;
@@ -41,9 +42,9 @@ impl<'a> AgentService<'a> {
         input: JoinTokenInput,
     ) -> Result<(JoinToken, JoinTokenText), ServiceError> {
         may_assign_labels(caller)?;
-        self.require_format(FORMAT, "agents").await?;
+        self.require(Capability::Agents, "agents").await?;
         if !input.names.is_empty() {
-            self.require_format(TOKEN_NAMES_SINCE, "join tokens with names").await?;
+            self.require(Capability::JoinTokenNames, "join tokens with names").await?;
         }
         let text = JoinTokenText::generate(caller.tenant(), self.entropy());
         let token = JoinToken {

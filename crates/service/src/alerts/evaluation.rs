@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::alert::{AlertFinding, AlertRequest};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::{Execution, Stage, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::replica::Replica;
-use escapement_domain::replica::alerts::{SETTLEMENT_FORMAT, StoredAlert};
+use escapement_domain::replica::alerts::StoredAlert;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::{Principal, Role};
@@ -90,7 +90,7 @@ impl<'a> AlertService<'a> {
             let request = AlertRequest::Raise { name: name.clone(), version, finding, since: Since };
             self.submit_alert_request(&caller, request).await?;
         }
-        let has_reasons = self.deps.machine.read(Replica::format) >= SETTLEMENT_FORMAT;
+        let has_reasons = self.deps.machine.supports(Capability::AlertSettlement);
         for execution in stored.raised.into_keys().filter(|known| !present.contains(known)) {
             let reason = match execution {
                 _ if !has_reasons => None,

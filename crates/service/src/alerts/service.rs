@@ -5,11 +5,10 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::alert::{AlertFinding, AlertRequest};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::replica::Replica;
-use escapement_domain::replica::WAIT_NOTES_SINCE;
-use escapement_domain::replica::alerts::{SETTLEMENT_FORMAT, StoredAlert};
+use escapement_domain::replica::alerts::StoredAlert;
 use escapement_domain::response::Rejection;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
@@ -20,11 +19,6 @@ use super::input::alert_name;
 use super::{AlertMetric, AlertRule, AlertService};
 use crate::caller::Caller;
 use crate::error::ServiceError;
-
-/// The format version that introduced alert rules.
-const FORMAT: u8 = 13;
-/// The format version whose nodes all know `disk_full_in`.
-const DISK_FORECAST_FORMAT: u8 = 17;
 
 /// A snapshot of an alert rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,12 +60,12 @@ impl<'a> AlertService<'a> {
         caller.may(Permission::ManageNotifications)?;
         alert_name(name)
             .map_err(|invalid: ValidationError| ServiceError::Invalid { faults: vec![invalid] })?;
-        self.require_format(FORMAT, "alert rules").await?;
+        self.require(Capability::AlertRules, "alert rules").await?;
         if rule.figure == AlertMetric::DiskFullIn {
-            self.require_format(DISK_FORECAST_FORMAT, "alert rules on `disk_full_in`").await?;
+            self.require(Capability::DiskForecast, "alert rules on `disk_full_in`").await?;
         }
         if rule.figure == AlertMetric::StartDelay {
-            self.require_format(WAIT_NOTES_SINCE, "alert rules on `start_delay`").await?;
+            self.require(Capability::WaitNotes, "alert rules on `start_delay`").await?;
         }
         self.settle_in_older_format(caller.tenant(), name).await?;
         let rule = serde_json::to_string(&rule).map_err(|error| ServiceError::internal(error.to_string()))?;
@@ -123,7 +117,7 @@ impl<'a> AlertService<'a> {
     #[boxed('a)]
     pub async fn delete_alert(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::AlertRules) {
             return Err(no_such(name));
         }
         self.settle_in_older_format(caller.tenant(), name).await?;
@@ -132,7 +126,7 @@ impl<'a> AlertService<'a> {
 
     /// Resolves a rule's alerts before it is replaced or deleted, in formats whose state machine does not.
     async fn settle_in_older_format(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let is_older = self.deps.machine.read(Replica::format) < SETTLEMENT_FORMAT;
+        let is_older = !self.deps.machine.supports(Capability::AlertSettlement);
         let Some(stored) = self.find_alert(tenant, name).filter(|_| is_older) else { return Ok(()) };
         let version = stored.version;
         for execution in stored.raised.into_keys() {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
 use escapement_domain::identifier::NodeId;
@@ -28,14 +29,8 @@ use crate::caller::{Caller, Consistency, fingerprint};
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
 
-/// The format version that introduced activities.
-const FORMAT: u8 = 13;
-/// The format version that introduced repairs.
-const REPAIRS_FORMAT: u8 = 16;
 /// Maximum distinct activities tracked per kind and tenant. Further ones are counted together.
 const DISTINCT_MAX: usize = 20;
-/// The format version that introduced reads of output and artifacts.
-const EXECUTION_READS_FORMAT: u8 = 23;
 /// Maximum distinct reads of executions tracked per tenant. Further ones are counted together for each subject.
 const DISTINCT_READS_MAX: usize = 5_000;
 /// The window for reads of an execution, which an open page repeats on every change.
@@ -196,7 +191,7 @@ impl<'a> AuditService<'a> {
 
     /// Queues a caller's read of an execution's output or artifacts.
     pub fn note_execution_read(self, caller: &Caller, row: &ExecutionRow, is_artifact: bool) {
-        if self.deps.machine.read(|replica| replica.format() >= EXECUTION_READS_FORMAT) {
+        if self.deps.machine.supports(Capability::ReadActivities) {
             let kind =
                 ActivityKind::ExecutionRead { is_artifact, of: Some((row.task, row.id)), since: Since };
             self.note_in(caller.tenant(), caller, kind);
@@ -249,7 +244,7 @@ impl<'a> AuditService<'a> {
         at: Timestamp,
         key: &str,
     ) -> Result<(), ServiceError> {
-        self.require_format(REPAIRS_FORMAT, "repairs").await?;
+        self.require(Capability::RepairActivities, "repairs").await?;
         let activity = Activity {
             kind,
             tenant: CLUSTER_TENANT.into(),
@@ -269,7 +264,7 @@ impl<'a> AuditService<'a> {
         batch: &[Activity],
         key: &str,
     ) -> Result<(), ServiceError> {
-        self.require_format(FORMAT, "activities").await?;
+        self.require(Capability::Activities, "activities").await?;
         let subject = node_subject(node);
         let idempotency = Idempotency { key: key.into(), digest: fingerprint(&subject, &[key]) };
         let caller = Caller {

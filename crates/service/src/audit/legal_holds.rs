@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::legal_hold::{LegalHold, LegalHoldRequest};
-use escapement_domain::replica::Replica;
 use escapement_domain::replica::legal_holds::PlacedHold;
 use escapement_domain::response::Rejection;
 use escapement_formats::json::ValidationError;
@@ -17,9 +17,6 @@ use super::AuditService;
 use super::legal_hold_input::legal_hold_name;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-
-/// The format version that introduced legal holds.
-const FORMAT: u8 = 12;
 
 /// A legal hold, with the name of its task if that still exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +43,7 @@ impl<'a> AuditService<'a> {
     ) -> Result<(LegalHoldView, bool), ServiceError> {
         caller.may(Permission::ManageLegalHolds)?;
         legal_hold_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require_format(FORMAT, "legal holds").await?;
+        self.require(Capability::LegalHolds, "legal holds").await?;
         if let Some(task) = hold.task
             && self.task_service().require_task(caller, task).await.is_err()
         {
@@ -79,7 +76,7 @@ impl<'a> AuditService<'a> {
     #[boxed('a)]
     pub async fn release_legal_hold(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageLegalHolds)?;
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::LegalHolds) {
             return Err(Rejection::NoSuchLegalHold { name: name.into(), since: Since }.into());
         }
         let request = LegalHoldRequest::Release { name: name.into(), since: Since };

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use escapement_boxed::boxed;
-use escapement_domain::change::{FORMAT, Saved, Subject};
+use escapement_domain::capability::Capability;
+use escapement_domain::change::{Saved, Subject};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
@@ -85,7 +86,7 @@ impl<'a> ChangeService<'a> {
         let Some(tenant) = self.tenant_number(caller.tenant()).filter(|_| !change.parts.is_empty()) else {
             return Ok(None);
         };
-        self.require_format(FORMAT, "undoing changes").await?;
+        self.require(Capability::ChangeHistory, "undoing changes").await?;
         let correlation_id = format!("{}{id}-{:016x}", undo_prefix(), self.entropy().bits() >> 64).into();
         let caller = &Caller { correlation_id, idempotency: None, ..caller.clone() };
         let mut undone = Undone::default();

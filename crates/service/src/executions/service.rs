@@ -5,7 +5,8 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::agent::AgentRequest;
-use escapement_domain::agent::instance::{self, InstanceRequest};
+use escapement_domain::agent::instance::InstanceRequest;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
@@ -287,7 +288,7 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         caller.may(Permission::ManageAgents)?;
         self.open_task_to_operate(caller, id, true).await?;
-        self.require_format(instance::FORMAT, "forced cancellations").await?;
+        self.require(Capability::AgentInstances, "forced cancellations").await?;
         let request = AgentRequest::Instance(InstanceRequest::Abandon(id), Since);
         self.cancel_with(caller, id, Intent::Shared(Request::Agent(request, Since))).await
     }

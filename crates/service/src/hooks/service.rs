@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::hook::{FORMAT, Hook, HookCredentials, HookRejection, HookRequest, Verification};
+use escapement_domain::hook::{Hook, HookCredentials, HookRejection, HookRequest, Verification};
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
 use escapement_domain::replica::hooks::StoredHook;
 use escapement_domain::response::Rejection;
 use escapement_domain::security::EncryptedKind;
@@ -74,7 +74,7 @@ impl<'a> HookService<'a> {
         caller.may(Permission::ManageHooks)?;
         hook_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         let verify = definition.verification().ok_or_else(|| invalid("/verify", "unknown value"))?;
-        self.require_format(FORMAT, "hooks").await?;
+        self.require(Capability::Hooks, "hooks").await?;
         self.barrier().await?;
         let before = self.find(caller, name);
         let old = before.as_ref().map(|stored| self.credentials(caller.tenant(), name, stored));
@@ -157,7 +157,7 @@ impl<'a> HookService<'a> {
     #[boxed('a)]
     pub async fn delete_hook(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageHooks)?;
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::Hooks) {
             return Err(no_such_hook());
         }
         let request = Request::Hook(HookRequest::Delete { name: name.into() }, Since);

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::memory_size;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request};
+use escapement_domain::extension::{RejectionExtension, RequestExtension};
 use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::memory::{FORMAT, MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
+use escapement_domain::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
@@ -103,9 +105,15 @@ impl<'a> LimitService<'a> {
         settings: MemorySettings,
     ) -> Result<MemoryView, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require_format(FORMAT, "memory limits").await?;
-        self.execute(caller, Intent::Shared(Request::Memory(MemoryRequest::Configure(settings), Since)))
-            .await?;
+        self.require(Capability::MemoryLimits, "memory limits").await?;
+        self.execute(
+            caller,
+            Intent::Shared(Request::Extension(RequestExtension::Memory(
+                MemoryRequest::Configure(settings),
+                Since,
+            ))),
+        )
+        .await?;
         Ok(self.deps.machine.read(|replica| view(replica, caller)))
     }
 
@@ -119,7 +127,12 @@ impl<'a> LimitService<'a> {
         node: NodeId,
         request: MemoryRequest,
     ) -> Result<(), ServiceError> {
-        self.execute(&node_caller(node), Intent::Shared(Request::Memory(request, Since))).await.map(drop)
+        self.execute(
+            &node_caller(node),
+            Intent::Shared(Request::Extension(RequestExtension::Memory(request, Since))),
+        )
+        .await
+        .map(drop)
     }
 
     /// A warning for each high account that the caller may see.
@@ -163,7 +176,9 @@ impl Service {
                 Intent::CreateTask(_)
                 | Intent::CreateTasks(_)
                 | Intent::StageTasks { .. }
-                | Intent::Backfill { .. } => Rejection::MemoryFull(pressure, Since),
+                | Intent::Backfill { .. } => {
+                    Rejection::Extension(RejectionExtension::MemoryFull(pressure, Since))
+                }
             };
             replica.window().recall(client, Some(tenant)).is_none().then_some(rejection)
         })

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::hook::HookRequest;
@@ -18,9 +19,6 @@ use escapement_security::Permission;
 use super::LimitService;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-
-/// The format version that introduced quotas.
-const FORMAT: u8 = 13;
 
 /// A tenant's quota and usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +50,7 @@ impl<'a> LimitService<'a> {
         quota: Quota,
     ) -> Result<QuotaView, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require_format(FORMAT, "quotas").await?;
+        self.require(Capability::Quotas, "quotas").await?;
         let request = QuotaRequest { tenant: tenant.into(), quota, since: Since };
         self.execute(caller, Intent::Shared(Request::Quota(request))).await?;
         let number = self.tenant_number(tenant).ok_or(ServiceError::Behind)?;

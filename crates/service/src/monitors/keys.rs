@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{FORMAT, KeyDigest, MonitorRequest};
+use escapement_domain::monitor::{KeyDigest, MonitorRequest};
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::rules::Requirement;
@@ -110,8 +111,8 @@ impl<'a> MonitorService<'a> {
     ) -> Result<TaskPingKeys, ServiceError> {
         self.pingable(caller, id).await?;
         if rotate {
-            self.require_format(FORMAT, "the rotation of ping URLs").await?;
-        } else if self.deps.machine.read(Replica::format) < FORMAT {
+            self.require(Capability::Monitors, "the rotation of ping URLs").await?;
+        } else if !self.deps.machine.supports(Capability::Monitors) {
             return Ok(TaskPingKeys { uuid: None, ..task_keys(secret, id, 0)? });
         }
         let generation = self.generation(caller, Some(id)).saturating_add(rotate.into());
@@ -130,7 +131,7 @@ impl<'a> MonitorService<'a> {
         rotate: bool,
     ) -> Result<String, ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require_format(FORMAT, "ping keys").await?;
+        self.require(Capability::Monitors, "ping keys").await?;
         self.barrier().await?;
         let generation = self.generation(caller, None).saturating_add(rotate.into());
         // A tenant that is created again must not get the key of the deleted one.
@@ -169,7 +170,7 @@ impl<'a> MonitorService<'a> {
             return Err(ServiceError::NoSuchTask);
         }
         // The key is valid without its digest, so a failure must not cost the ping.
-        if self.deps.machine.read(Replica::format) >= FORMAT
+        if self.deps.machine.supports(Capability::Monitors)
             && let Err(error) = self.issue_task_keys(&caller, id, secret, 0).await
         {
             tracing::warn!(task = %id, %error, "cannot store a ping key; it will not survive a new signing key");
@@ -182,7 +183,7 @@ impl<'a> MonitorService<'a> {
     #[boxed('a)]
     pub async fn store_migrated_ping_keys(self, secret: &[u8; 32]) {
         let is_migrated =
-            |replica: &Replica| replica.format() >= FORMAT && !replica.monitors().is_migrating();
+            |replica: &Replica| replica.supports(Capability::Monitors) && !replica.monitors().is_migrating();
         loop {
             if self.deps.machine.read(is_migrated) && self.try_store_migrated_ping_keys(secret).await.is_ok()
             {

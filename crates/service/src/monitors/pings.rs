@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent, TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::failure::{Failure, FailureClass};
@@ -106,9 +107,7 @@ impl<'a> MonitorService<'a> {
     ) -> Result<(), ServiceError> {
         let task = self.task_service().require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
-        if monitor::grace_of(&task.rules).is_none()
-            || self.deps.machine.read(Replica::format) < monitor::FORMAT
-        {
+        if monitor::grace_of(&task.rules).is_none() || !self.deps.machine.supports(Capability::Monitors) {
             return self.ping_queued(caller, &task, report).await;
         }
         let outcome = match report.signal {

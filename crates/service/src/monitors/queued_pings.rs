@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Change, ExecutionClaim, Request};
 use escapement_domain::execution::state::{Holder, Stage};
@@ -22,7 +23,6 @@ use super::MonitorService;
 use super::pings::{PingReport, Signal, failure, stored};
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::secrets::service as secrets;
 
 /// How early a job may ping for an occurrence, since its clock may differ. An earlier ping starts a separate
 /// execution.
@@ -125,7 +125,7 @@ impl MonitorService<'_> {
         if let Some(token) = token {
             return Ok((execution, token));
         }
-        self.require_format(secrets::FORMAT, "pings").await?;
+        self.require(Capability::Secrets, "pings").await?;
         let taking = ExecutionClaim { execution, worker: WORKER.into(), lease, since: Since };
         match self.execute(caller, Intent::OfTask(task, Request::Take(taking))).await?.accepted {
             Accepted::Leased(leased) => leased.first().copied().ok_or(ServiceError::Behind),

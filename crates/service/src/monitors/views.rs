@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{FORMAT, Monitor, MonitorState, grace_of};
+use escapement_domain::monitor::{Monitor, MonitorState, grace_of};
 use escapement_domain::replica::Replica;
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::state::Task;
@@ -56,7 +57,8 @@ impl<'a> MonitorService<'a> {
         let task = self.task_service().find_task(caller.tenant(), id);
         if task.is_some_and(|task| grace_of(&task.rules).is_some()) {
             return format!(
-                "this task becomes a monitor when the cluster has adopted storage format {FORMAT}"
+                "this task becomes a monitor when the cluster has adopted storage format {}",
+                Capability::Monitors.since()
             );
         }
         "this task is not a monitor; create one with `escapement task create NAME --monitor --every 1h`"
@@ -91,7 +93,7 @@ impl<'a> MonitorService<'a> {
         limit: usize,
     ) -> Result<Vec<MonitorView>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
-        self.require_format(FORMAT, "monitor states").await?;
+        self.require(Capability::Monitors, "monitor states").await?;
         self.await_readable(caller.consistency).await?;
         self.deps.machine.read(|replica| {
             let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };

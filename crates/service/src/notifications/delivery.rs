@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::incident::{self, IncidentRequest, Log, Outcome};
+use escapement_domain::capability::Capability;
+use escapement_domain::incident::{IncidentRequest, Log, Outcome};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::replica::Replica;
@@ -57,7 +58,7 @@ impl<'a> NotificationService<'a> {
     /// [`ServiceError`]: call it again after a moment.
     #[boxed('a)]
     pub async fn notify_next(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let has_incidents = |replica: &Replica| (replica.format() >= incident::FORMAT).then_some(());
+        let has_incidents = |replica: &Replica| (replica.supports(Capability::Incidents)).then_some(());
         if self.deps.machine.read(has_incidents).is_none() {
             return tokio::select! {
                 biased;

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{
-    self, Change, Incident, IncidentRequest, Kind, Outbox, Selection, Subject, Tracker,
+    Change, Incident, IncidentRequest, Kind, Outbox, Selection, Subject, Tracker,
 };
 use escapement_domain::notification::{FailureStreak, NotificationRequest};
 use escapement_domain::response::Rejection;
@@ -255,7 +256,7 @@ impl<'a> NotificationService<'a> {
         message: Option<u64>,
     ) -> Result<NotificationView, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        self.require_format(incident::FORMAT, "resending messages").await?;
+        self.require(Capability::Incidents, "resending messages").await?;
         self.require_notification(caller, name).await?;
         self.submit_incident_request(caller, name, IncidentRequest::Resend { message }).await?;
         self.view_notification(caller, name)?.ok_or_else(|| no_such(name))
@@ -273,7 +274,7 @@ impl<'a> NotificationService<'a> {
         message: Option<u64>,
     ) -> Result<NotificationView, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        self.require_format(incident::CATCH_UP_FORMAT, "discarding messages").await?;
+        self.require(Capability::MessageCatchUp, "discarding messages").await?;
         self.require_notification(caller, name).await?;
         self.submit_incident_request(caller, name, IncidentRequest::Discard { message, since: Since })
             .await?;

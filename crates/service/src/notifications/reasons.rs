@@ -5,6 +5,7 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
+use escapement_domain::extension::EventExtension;
 use escapement_domain::memory::MemoryEvent;
 use escapement_domain::record::Record;
 use escapement_domain::security::SecurityEvent;
@@ -74,7 +75,7 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Corrected(CorrectionEvent::Shard { check: ShardCheck::Waiting, .. }) => {
             "this cluster runs nothing until it does (shards.wait_at_start)".into()
         }
-        Event::Memory(event, _) => match **event {
+        Event::Extension(EventExtension::Memory(event, _)) => match **event {
             MemoryEvent::High(pressure) => format!("{pressure}; see `escapement quota memory`"),
             _ => String::new(),
         },

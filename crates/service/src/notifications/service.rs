@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{self, Kind, Log};
+use escapement_domain::incident::{Kind, Log};
 use escapement_domain::notification::{Delivery, NotificationRequest, Problem};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::notifications::StoredNotification;
@@ -26,7 +27,6 @@ use super::{
 };
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
-use crate::secrets::service as secrets;
 
 /// The settings of a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl<'a> NotificationService<'a> {
     ) -> Result<(NotificationView, bool), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         notification_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require_format(secrets::FORMAT, "notifications").await?;
+        self.require(Capability::Secrets, "notifications").await?;
         self.barrier().await?;
         let unknown = (0..).zip(&input.rule.calendars).filter_map(|(place, calendar)| {
             let is_unknown = self.schedule_service().find_calendar(caller.tenant(), calendar).is_none();
@@ -226,7 +226,7 @@ impl<'a> NotificationService<'a> {
             self.close_removed_pagers(tenant, name, &before, now, &tracker).await;
         }
         // The change is committed. If its policy is not, the leader sets it.
-        if self.deps.machine.read(Replica::format) >= incident::FORMAT
+        if self.deps.machine.supports(Capability::Incidents)
             && let Err(error) = self.configure(&notifier, name).await
         {
             tracing::debug!(%error, "cannot set a notification's policy");

@@ -12,6 +12,7 @@ use escapement_domain::alert::AlertEvent;
 use escapement_domain::codec::Since;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, ShardCheck, SkipReason};
 use escapement_domain::execution::state::Occurrence;
+use escapement_domain::extension::{EventExtension, KindExtension};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
 use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
@@ -140,9 +141,10 @@ impl<'a> Translator<'a> {
                 let subject = Subject::named(Kind::Shard(Since), shard.clone());
                 return self.read_condition(record, subject, detail, *check != ShardCheck::Confirmed);
             }
-            Event::Memory(event, _) => {
+            Event::Extension(EventExtension::Memory(event, _)) => {
                 let detail = Detail { name: self.caller.tenant().into(), ..self.detail(record) };
-                let subject = Subject::named(Kind::Memory(Since), detail.name.clone());
+                let subject =
+                    Subject::named(Kind::Extension(KindExtension::Memory(Since)), detail.name.clone());
                 return self.read_condition(record, subject, detail, matches!(**event, MemoryEvent::High(_)));
             }
             Event::Alert(event) => self.read_alert(record, event),

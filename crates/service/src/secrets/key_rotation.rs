@@ -9,6 +9,7 @@ use std::time::Duration;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{NodeId, TenantId};
@@ -25,8 +26,6 @@ use crate::cluster::service::ClusterError;
 use crate::error::ServiceError;
 use crate::notifications::service as notifications;
 
-/// The format version that introduced re-encryption.
-const FORMAT: u8 = 16;
 /// Timeout for querying a member's key ids.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes of ciphertext in one command, unless a single value is longer.
@@ -95,7 +94,7 @@ impl<'a> SecretService<'a> {
     #[boxed('a)]
     pub async fn rotate_master_key(self, caller: &Caller) -> Result<KeyRotation, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require_format(FORMAT, "key rotation").await?;
+        self.require(Capability::KeyRotation, "key rotation").await?;
         let key = self.common_master_key().await?;
         tracing::info!(%key, by = caller.principal.subject, "re-encrypting with the current master key");
         // The commands concern all tenants, and one idempotency key cannot name several of them.

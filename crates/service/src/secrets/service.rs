@@ -6,9 +6,9 @@ use escapement_actors::intent::Intent;
 use escapement_actors::machine::Machine;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{placed_actions, warnings};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::replica::Replica;
 use escapement_domain::replica::security::StoredSecret;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::security::{SecretScope, SecurityRequest};
@@ -24,12 +24,9 @@ use super::SecretService;
 use crate::access::input::secret_name;
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
-use crate::tasks::authorship;
 use crate::tasks::hosts::host_warnings;
 use crate::tasks::redaction::{plaintext_warnings, texts};
 
-/// The format version that introduced secrets, API keys and notifications.
-pub(crate) const FORMAT: u8 = 11;
 /// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
 /// long.
 const MISSING_SECRET_WARNINGS_MAX: usize = 20;
@@ -118,7 +115,7 @@ impl<'a> SecretService<'a> {
     ) -> Result<(SecretView, bool), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         secret_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require_format(FORMAT, "secrets").await?;
+        self.require(Capability::Secrets, "secrets").await?;
         let vault = &self.deps.vault;
         let seal = |value| vault.seal(&place(caller.tenant(), name), value, self.entropy());
         let encrypted = change.value.as_deref().map(seal).transpose();
@@ -136,7 +133,7 @@ impl<'a> SecretService<'a> {
         }
         let request = match (encrypted, change.scope) {
             (value, Some(scope)) => {
-                self.require_format(authorship::FORMAT, "scopes of secrets").await?;
+                self.require(Capability::Authorship, "scopes of secrets").await?;
                 SecurityRequest::ScopeSecret { name: name.into(), value, scope, since: Since }
             }
             (Some(value), None) => SecurityRequest::PutSecret { name: name.into(), value, since: Since },
@@ -175,7 +172,7 @@ impl<'a> SecretService<'a> {
     #[boxed('a)]
     pub async fn delete_secret(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::Secrets) {
             return Err(Rejection::NoSuchSecret { name: name.into(), since: Since }.into());
         }
         let request = SecurityRequest::DeleteSecret { name: name.into(), since: Since };

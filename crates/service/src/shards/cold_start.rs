@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::event::ShardCheck;
-use escapement_domain::replica::Replica;
-use escapement_domain::replica::fencing::TOKEN_OFFSET_SINCE;
 
 use super::ShardService;
 use super::link::shard_caller;
@@ -51,7 +50,7 @@ impl ShardService<'_> {
     /// Returns whether it is recorded. An older format has no such event.
     async fn record_check(self, shard: Arc<str>, check: ShardCheck) -> bool {
         let intent = Intent::Shared(Request::CheckShard { shard, check, since: Since });
-        self.deps.machine.read(Replica::format) >= TOKEN_OFFSET_SINCE
+        self.deps.machine.supports(Capability::TokenOffset)
             && self.execute_with_key(&shard_caller(&self.deps.name), None, intent).await.is_ok()
     }
 }

@@ -9,9 +9,10 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
-use escapement_domain::shard::{FORMAT, Location, ShardRequest, ShardStep};
+use escapement_domain::shard::{Location, ShardRequest, ShardStep};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -145,7 +146,7 @@ impl<'a> ShardService<'a> {
             },
         };
         if chosen != *own {
-            self.require_format(FORMAT, "shards").await?;
+            self.require(Capability::Shards, "shards").await?;
             let step = ShardStep::Assign(chosen);
             self.commit(&shard_caller(own), ShardRequest { tenant: tenant.into(), epoch: 0, step }).await?;
         }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use escapement_actors::intent::{Intent, Submission};
 use escapement_domain::command::Request;
+use escapement_domain::extension::RequestExtension;
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::response::{Accepted, CommandResponse, Rejection};
 use escapement_domain::shard::{Location, ShardRejection};
@@ -59,7 +60,7 @@ impl ShardService<'_> {
             intent,
             Intent::Shared(
                 Request::Quota(_)
-                    | Request::Memory(..)
+                    | Request::Extension(RequestExtension::Memory(..))
                     | Request::DeleteTenant(_)
                     | Request::DrainNode { .. }
                     | Request::Shard(..)

@@ -11,9 +11,10 @@
 use std::io::{self, Read, Write};
 
 use escapement_actors::ports::Cipher;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::{self, CodecError};
 use escapement_domain::record::{ChainHead, Hash, link};
-use escapement_domain::shard::{COMMAND_BYTES_MAX, FORMAT, ShardStep, decompress_part};
+use escapement_domain::shard::{COMMAND_BYTES_MAX, ShardStep, decompress_part};
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -113,7 +114,7 @@ impl<'a> ExportWriter<'a> {
     }
 
     pub(super) fn step(&mut self, step: &ShardStep) -> io::Result<()> {
-        let mut content = codec::encode_since(FORMAT, step);
+        let mut content = codec::encode_since(Capability::Shards.since(), step);
         if content.len() > COMMAND_BYTES_MAX {
             let bytes = content.len();
             let detail = format!("a step takes {bytes} bytes; an import accepts at most {COMMAND_BYTES_MAX}");
@@ -292,7 +293,7 @@ mod tests {
     fn steps() -> Vec<ShardStep> {
         let begin = ChainHead { sequence: 7, hash: Hash::of(b"pruned") };
         let (manifest, mut parts) = Replica::default().to_parts(begin);
-        let prepare = ShardStep::Prepare { from: None, begin, format: FORMAT };
+        let prepare = ShardStep::Prepare { from: None, begin, format: Capability::Shards.since() };
         vec![
             prepare,
             ShardStep::Announce(manifest),
@@ -317,7 +318,7 @@ mod tests {
 
     #[test]
     fn every_damaged_byte_and_every_truncation_is_detected() {
-        let whole = written(FORMAT, &steps());
+        let whole = written(Capability::Shards.since(), &steps());
         verify(&whole).expect("intact");
         for at in 0..whole.len() {
             let mut bytes = whole.clone();
@@ -332,7 +333,11 @@ mod tests {
         for (index, step, reason) in [
             (
                 0,
-                ShardStep::Prepare { from: None, begin: ChainHead::default(), format: FORMAT },
+                ShardStep::Prepare {
+                    from: None,
+                    begin: ChainHead::default(),
+                    format: Capability::Shards.since(),
+                },
                 "do not lead",
             ),
             (2, ShardStep::Stage(0, Sealed::in_clear(vec![1])), "digest"),
@@ -340,7 +345,7 @@ mod tests {
         ] {
             let mut steps = steps();
             steps[index] = step;
-            let error = verify(&written(FORMAT, &steps)).expect_err(reason).to_string();
+            let error = verify(&written(Capability::Shards.since(), &steps)).expect_err(reason).to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

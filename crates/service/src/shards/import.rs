@@ -8,11 +8,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::security::EncryptedKind;
 use escapement_domain::shard::{
-    ArrivalStatus, COMMAND_BYTES_MAX, FORMAT, Place, ShardRejection, ShardRequest, ShardStep,
+    ArrivalStatus, COMMAND_BYTES_MAX, Place, ShardRejection, ShardRequest, ShardStep,
 };
 use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
 use escapement_security::{Permission, SUBJECT_BYTES_MAX};
@@ -122,7 +123,7 @@ impl<'a> ShardService<'a> {
         caller.may(Permission::ManageCluster)?;
         let bytes = STANDARD.decode(&input.step).map_err(|_| invalid("/step", "expected Base64"))?;
         let step = decode_step(&bytes).map_err(|error| invalid("/step", error.to_string()))?;
-        self.require_format(FORMAT, "imports of tenants").await?;
+        self.require(Capability::Shards, "imports of tenants").await?;
         self.barrier().await?;
         let epoch = match (&step, input.epoch) {
             (ShardStep::Prepare { from: None, .. }, None) => self.next_import_epoch(tenant).await?,

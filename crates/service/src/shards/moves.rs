@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{
-    ArrivalStatus, Departure, FORMAT, Location, Place, ShardRejection, ShardRequest, ShardStep,
+    ArrivalStatus, Departure, Location, Place, ShardRejection, ShardRequest, ShardStep,
 };
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
@@ -19,8 +20,6 @@ use super::mover::Mover;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
-/// The format from which a move waits for the artifacts that open runs need.
-pub(super) const STALLS_SINCE: u8 = 23;
 /// How long a progress report waits for the target. The report may itself be awaited over the link.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -156,7 +155,7 @@ impl<'a> ShardService<'a> {
     pub(super) async fn force_move(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let (epoch, _) = self.current_move(caller, tenant).await?;
         // An older format never waits for them.
-        if self.deps.machine.read(Replica::format) < STALLS_SINCE {
+        if !self.deps.machine.supports(Capability::MoveStalls) {
             return Ok(());
         }
         self.commit(caller, ShardRequest { tenant: tenant.into(), epoch, step: ShardStep::Force(Since) })
@@ -231,7 +230,7 @@ impl<'a> ShardService<'a> {
 
     async fn current_move(self, caller: &Caller, tenant: &str) -> Result<(u64, Place), ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require_format(FORMAT, "moves of tenants").await?;
+        self.require(Capability::Shards, "moves of tenants").await?;
         self.barrier().await?;
         self.deps.machine.read(|replica| match replica.location(tenant) {
             Location::Unknown => Err(ServiceError::NoSuchTenant),

@@ -13,6 +13,7 @@ use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     RequestedState, TaskDefinition, TaskNames, predecessor_names, written_name,
 };
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Changed;
 use escapement_domain::identifier::TaskId;
@@ -24,7 +25,7 @@ use escapement_security::Permission;
 use utoipa::ToSchema;
 
 use super::TaskService;
-use super::batch::{FORMAT, TaskChangeError, change_result};
+use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -78,7 +79,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<AppliedTasks, TaskChangeError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let request = read(node)?;
-        self.require_format(FORMAT, "atomic changes of several tasks").await?;
+        self.require(Capability::TaskBatches, "atomic changes of several tasks").await?;
         // A dry run does not consume the idempotency key.
         let caller =
             &Caller { idempotency: caller.idempotency.clone().filter(|_| !is_dry), ..caller.clone() };

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::OLDEST;
 use escapement_domain::replica::Replica;
 use escapement_domain::security::ApiKey;
@@ -21,9 +22,6 @@ use super::TaskService;
 use super::redaction::texts;
 use crate::access::steps::StepUse;
 use crate::caller::Caller;
-
-/// The format version that introduced authors and secret scopes.
-pub(crate) const FORMAT: u8 = 15;
 
 /// The labels to which a principal's API key is limited; none for other principals.
 pub(crate) fn label_limit(principal: &Principal) -> &[Arc<str>] {
@@ -120,7 +118,7 @@ impl TaskService<'_> {
         // The oldest format cannot hold these builtins either, so this is a new cluster about to adopt its
         // format.
         let is_new_cluster = format == OLDEST && is_privileged(action);
-        (format >= FORMAT || is_new_cluster).then(|| Box::new(author))
+        (Capability::Authorship.is_in(format) || is_new_cluster).then(|| Box::new(author))
     }
 }
 

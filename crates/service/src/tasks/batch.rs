@@ -15,9 +15,6 @@ use super::references::TaskReferences;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
-/// The format version that introduced changes of several tasks in one command.
-pub(crate) const FORMAT: u8 = 14;
-
 /// Why no change was made.
 #[derive(Debug)]
 pub struct TaskChangeError {

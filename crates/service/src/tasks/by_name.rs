@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, TaskNames, ValidatedTask, predecessor_names};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Idempotency;
@@ -20,7 +21,6 @@ use escapement_formats::json::{Node, ValidationError, shown};
 use escapement_security::Permission;
 
 use super::TaskService;
-use super::batch::FORMAT;
 use super::listing::{SCAN_BATCH, TaskFilter};
 use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency, fingerprint};
@@ -169,7 +169,7 @@ impl<'a> TaskService<'a> {
                 put => return put.map_err(|error| error.pointing_into(node)),
             }
         }
-        if self.deps.machine.read(Replica::format) >= FORMAT {
+        if self.deps.machine.supports(Capability::TaskBatches) {
             return Err(ServiceError::Busy);
         }
         // If a task with this name was deleted within the last hour, its idempotency key is still in use.
@@ -238,7 +238,7 @@ impl<'a> TaskService<'a> {
         seen: u64,
     ) -> Result<TaskView, ServiceError> {
         let checked = self.check_named(caller, name, node).await?;
-        if self.deps.machine.read(Replica::format) >= FORMAT {
+        if self.deps.machine.supports(Capability::TaskBatches) {
             let task = self.fresh_task();
             let paused = checked.state == Some(RequestedState::Paused);
             let create =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use escapement_actors::intent::{Draft, Intent};
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{RequestedState, ValidatedTask};
+use escapement_domain::capability::Capability;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::{Accepted, Rejection};
@@ -21,9 +22,6 @@ use super::view::{TaskState, TaskView};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
-
-/// The format version that introduced timed pauses and a task's `notify` list.
-const PAUSE_TERMS_FORMAT: u8 = 12;
 
 impl<'a> TaskService<'a> {
     /// Validates a new task and creates it.
@@ -151,7 +149,7 @@ impl<'a> TaskService<'a> {
         terms: PauseTerms,
     ) -> Result<TaskView, ServiceError> {
         if terms != PauseTerms::NONE {
-            self.require_format(PAUSE_TERMS_FORMAT, "pauses with an end or a reason").await?;
+            self.require(Capability::PauseTerms, "pauses with an end or a reason").await?;
         }
         self.operate(caller, id, Intent::OfTask(id, Request::PauseTask { task: id, terms })).await?;
         self.view(caller, id)

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_documents::tasks::is_required_parameter;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
+use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{
-    FORMAT, NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
+    NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
     TimerResponse,
 };
 use escapement_formats::json::{Node, ValidationError};
@@ -112,19 +114,19 @@ impl<'a> TimerService<'a> {
                     Some(Idempotency { key: format!("{key}\n{number}").into(), digest: *digest });
             }
             let count = part.len();
-            let response =
-                self.submit(&of_part, task, part).await.map_err(|error| match error {
-                    // The pointer tells the caller that the earlier timers are set.
-                    ServiceError::Rejected(
-                        cause @ (Rejection::MemoryFull(..) | Rejection::TooMany { .. }),
-                    ) if set > 0 => Rejection::ChangeRefused {
-                        pointer: format!("/{set}").into(),
-                        cause: Box::new(cause),
-                        since: Since,
-                    }
-                    .into(),
-                    error => error,
-                })?;
+            let response = self.submit(&of_part, task, part).await.map_err(|error| match error {
+                // The pointer tells the caller that the earlier timers are set.
+                ServiceError::Rejected(
+                    cause @ (Rejection::Extension(RejectionExtension::MemoryFull(..))
+                    | Rejection::TooMany { .. }),
+                ) if set > 0 => Rejection::ChangeRefused {
+                    pointer: format!("/{set}").into(),
+                    cause: Box::new(cause),
+                    since: Since,
+                }
+                .into(),
+                error => error,
+            })?;
             replaced += response.replaced as usize;
             set += count;
         }
@@ -142,7 +144,7 @@ impl<'a> TimerService<'a> {
         caller.may_operate_task(&found)?;
         input::check_key(key)
             .map_err(|detail| invalid(vec![ValidationError { pointer: "/key".into(), detail }]))?;
-        self.require_format(FORMAT, "timers").await?;
+        self.require(Capability::Timers, "timers").await?;
         let request = Request::Timer(TimerRequest::Cancel { task, key: key.into() }, Since);
         match self.execute(caller, Intent::Shared(request)).await {
             Err(ServiceError::Rejected(Rejection::Timer(

@@ -4,11 +4,11 @@
 
 use escapement_actors::intent::Intent;
 use escapement_documents::tasks::worker_name;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
-use escapement_domain::replica::Replica;
 use escapement_domain::response::Accepted;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read};
@@ -27,8 +27,6 @@ use crate::limits::gate_input;
 
 /// Reports in one request.
 const REPORTS_MAX: usize = 1_000;
-/// The format version from which completions can share a command.
-const SHARED_COMPLETIONS_SINCE: u8 = 23;
 /// How many share one, and the bytes of JSON of each. Together they fill half of a command.
 const SHARED_COMPLETIONS_MAX: usize = 128;
 const SHARED_COMPLETION_BYTES_MAX: usize = COMMAND_BYTES_MAX / 2 / SHARED_COMPLETIONS_MAX;
@@ -206,7 +204,7 @@ impl WorkerService<'_> {
             (outcome, completion)
         }));
         let (mut outcomes, completions): (Vec<_>, Vec<_>) = prepared.await.into_iter().unzip();
-        let can_share = self.deps.machine.read(Replica::format) >= SHARED_COMPLETIONS_SINCE;
+        let can_share = self.deps.machine.supports(Capability::SharedCompletions);
         let (mut shared, mut single) = (Vec::new(), Vec::new());
         for ((report, outcome), completion) in reports.iter().zip(&mut outcomes).zip(completions) {
             let is_small = report.completion.is_some_and(|it| it.text().len() <= SHARED_COMPLETION_BYTES_MAX);

@@ -3,10 +3,9 @@
 //! Does not contain: storing it, which the gateway does as for agents.
 
 use escapement_boxed::boxed;
-use escapement_domain::agent::WORKER_OUTPUT_SINCE;
 use escapement_domain::agent::protocol::{Chunk, Stream};
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{
@@ -110,9 +109,10 @@ impl<'a> WorkerService<'a> {
                 )
         };
         let attempt = row.attempts.last().filter(is_held).ok_or(Rejection::StaleLease)?;
-        if self.deps.machine.read(Replica::format) < WORKER_OUTPUT_SINCE {
+        if !self.deps.machine.supports(Capability::WorkerOutput) {
             let detail = format!(
-                "the output of workers needs format {WORKER_OUTPUT_SINCE}: upgrade every node, and check storage.format"
+                "the output of workers needs format {}: upgrade every node, and check storage.format",
+                Capability::WorkerOutput.since()
             );
             return Err(ServiceError::Invalid {
                 faults: vec![ValidationError { pointer: "/lines".into(), detail }],

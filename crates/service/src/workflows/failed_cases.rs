@@ -1,13 +1,12 @@
 //! Retries that repeat only the test cases that failed. They are the retry items of each execution.
 
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::command::Reopening;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
-use escapement_domain::test_history::FORMAT;
 use escapement_domain::workflow::KeptStep;
 
 use super::WorkflowService;
@@ -65,9 +64,10 @@ impl<'a> WorkflowService<'a> {
         match run.status {
             Status::Succeeded | Status::Skipped => return Err(Rejection::NothingToRetry.into()),
             status if !status.is_final() => return Err(Rejection::RunOpen.into()),
-            _ if run.workflow.is_some() && self.deps.machine.read(Replica::format) < FORMAT => {
+            _ if run.workflow.is_some() && !self.deps.machine.supports(Capability::TestHistory) => {
                 return Err(refusal(&format!(
-                    "that needs format {FORMAT}; upgrade every node, and check storage.format"
+                    "that needs format {}; upgrade every node, and check storage.format",
+                    Capability::TestHistory.since()
                 )));
             }
             _ => {}

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
-use escapement_domain::replica::chains::{RUN_ORIGINS_SINCE, StepOutcome, tasks_document};
+use escapement_domain::replica::chains::{StepOutcome, tasks_document};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::rules::After;
 use escapement_domain::task::trigger::AfterCondition;
@@ -228,7 +229,7 @@ impl<'a> WorkflowService<'a> {
     /// The skip of a step of a chain; `None` for other executions, and while the cluster's format cannot hold it.
     pub(crate) fn recalled_skip(self, row: &ExecutionRow, is_forced: bool) -> Option<RecalledSkip> {
         let reason = row.skip_reason().filter(|_| matches!(row.occurrence, Occurrence::After { .. }))?;
-        let is_supported = self.deps.machine.read(Replica::format) >= RUN_ORIGINS_SINCE;
+        let is_supported = self.deps.machine.supports(Capability::RunOrigins);
         is_supported.then(|| RecalledSkip { reason: reason.clone(), is_forced })
     }
 

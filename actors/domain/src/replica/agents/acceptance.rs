@@ -9,6 +9,7 @@ use crate::agent::instance::{
 };
 use crate::agent::protocol::AttemptId;
 use crate::agent::{AgentEvent, AgentId, instance};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::{Event, GiveUpCause};
@@ -41,7 +42,7 @@ impl Replica {
     #[must_use]
     pub fn standing_of(&self, agent: &AgentId, id: u64) -> (Standing, u64) {
         match self.instances(agent) {
-            _ if self.format < instance::FORMAT => (Standing::Untracked, 0),
+            _ if !self.supports(Capability::AgentInstances) => (Standing::Untracked, 0),
             Some(instances) => instances.standing_of(id),
             None => (Standing::Waiting, 0),
         }
@@ -55,7 +56,9 @@ impl Replica {
         report: Option<&InstanceReport>,
         now: Timestamp,
     ) -> Vec<InstanceFact> {
-        if self.format < instance::FORMAT || self.agents.get(agent).is_none_or(|known| known.is_revoked) {
+        if !self.supports(Capability::AgentInstances)
+            || self.agents.get(agent).is_none_or(|known| known.is_revoked)
+        {
             return Vec::new();
         }
         Instances::decide(self.instances(agent), report, agent.0 == TenantId::CLUSTER, now)

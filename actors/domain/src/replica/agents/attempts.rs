@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use crate::agent::instance::{self, Acceptance};
+use crate::agent::instance::Acceptance;
 use crate::agent::protocol::AttemptId;
-use crate::agent::{
-    AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, KUBERNETES_FACT, WORKER_OUTPUT_SINCE,
-};
+use crate::agent::{AgentEnd, AgentEvent, AgentId, AttemptUpdate, HeldAttempt, KUBERNETES_FACT};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::{Event, RequeueCause};
@@ -28,7 +27,7 @@ impl Replica {
     #[must_use]
     pub fn runs_as_job(&self, open: &Execution) -> bool {
         let agent = open.agent().and_then(|id| self.agents.get(&id));
-        self.format >= instance::FORMAT
+        self.supports(Capability::AgentInstances)
             && agent.is_some_and(|it| it.report.facts.contains_key(KUBERNETES_FACT))
     }
 
@@ -121,7 +120,7 @@ impl ApplyContext<'_> {
         let is_holder = open.grant().is_some_and(|grant| {
             grant.token == token && matches!(&grant.holder, Holder::Outside { worker, .. } if *worker == name)
         });
-        if is_holder && open.tenant == tenant && self.replica.format >= WORKER_OUTPUT_SINCE {
+        if is_holder && open.tenant == tenant && self.replica.supports(Capability::WorkerOutput) {
             self.record_agent(
                 tenant,
                 AgentEvent::OutputStored { task: open.task, execution, token, name, node },

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::agent::AgentEvent;
 use crate::agent::loan::{
     CLOCK_ERROR_MAX, Lent, LentDecision, LentOutcome, Loan, LoanChange, LoanEvent, LoanFact, LoanPlan,
     LoanRequest, Resumption,
 };
-use crate::agent::{AgentEvent, instance};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, SkipReason};
 use crate::execution::binding::Binding;
@@ -37,7 +38,7 @@ impl ApplyContext<'_> {
                 check_limit("outcomes in one report", outcomes.len(), LENT_OUTCOMES_PER_REQUEST_MAX)?;
                 // The host's clock may be ahead. It reports the others again.
                 let latest = self.at.plus(CLOCK_ERROR_MAX);
-                let settles_early = self.replica.format < instance::FORMAT;
+                let settles_early = !self.replica.supports(Capability::AgentInstances);
                 for outcome in outcomes.iter().take_while(|outcome| outcome.at <= latest || settles_early) {
                     // A host reports without gaps, unless the cluster was restored from a backup.
                     self.settle_pending(

@@ -19,16 +19,14 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use crate::agent::instance::{Acceptance, InstanceFact, Instances};
 use crate::agent::loan::Loan;
-use crate::agent::{
-    Agent, AgentEvent, AgentId, AgentResult, HeldAttempt, JoinToken, TOKEN_NAMES_SINCE, agent_id, node_host,
-};
+use crate::agent::{Agent, AgentEvent, AgentId, AgentResult, HeldAttempt, JoinToken, agent_id, node_host};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::state::{Execution, Stage, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::record::{Hash, Record};
 use crate::replica::shards::Transfer;
 use crate::timestamp::Timestamp;
-use crate::workflow::NUMBERS_FORMAT;
 
 /// The revoked keys that are remembered for one name.
 const REVOKED_KEYS_MAX: usize = 8;
@@ -222,8 +220,11 @@ impl Replica {
     }
 
     fn revoke_agent(&mut self, id: &AgentId) {
-        if let Some(key) =
-            self.agents.get(id).and_then(|agent| agent.key).filter(|_| self.format >= TOKEN_NAMES_SINCE)
+        if let Some(key) = self
+            .agents
+            .get(id)
+            .and_then(|agent| agent.key)
+            .filter(|_| self.supports(Capability::JoinTokenNames))
         {
             let keys = self.agents.former.entry(id.clone()).or_default();
             keys.insert(0, key);
@@ -240,7 +241,7 @@ impl Replica {
     #[must_use]
     pub fn has_revoked(&self, id: &AgentId, key: Hash) -> bool {
         // Earlier formats and deleted tenants keep no record of their keys.
-        self.format < TOKEN_NAMES_SINCE
+        !self.supports(Capability::JoinTokenNames)
             || self.deletions.contains_key(&id.0)
             || self.agents.get(id).is_some_and(|agent| agent.is_revoked)
             || self.agents.former.get(id).is_some_and(|keys| keys.contains(&key))
@@ -286,7 +287,8 @@ impl Replica {
 
     /// Notes the end of an execution on the agent that holds it, if one does.
     pub(super) fn note_agent_result(&mut self, execution: ExecutionId, status: Status, at: Timestamp) {
-        let Some(open) = self.executions.get(&execution).filter(|_| self.format >= NUMBERS_FORMAT) else {
+        let Some(open) = self.executions.get(&execution).filter(|_| self.supports(Capability::RunNumbers))
+        else {
             return;
         };
         let id = open.agent().filter(|(owner, _)| *owner == open.tenant);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::agent::{
-    Agent, AgentEvent, AgentId, AgentRejection, AgentReport, AgentRequest, Labels, TOKEN_NAMES_SINCE,
-    is_node_host, node_host,
+    Agent, AgentEvent, AgentId, AgentRejection, AgentReport, AgentRequest, Labels, is_node_host, node_host,
 };
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::{NodeId, TenantId};
@@ -92,7 +92,7 @@ impl ApplyContext<'_> {
         // The name alone would give the agent that host's jobs and secrets.
         let is_addressed = self.replica.agents.former.contains_key(&(self.tenant, name.clone()))
             || self.replica.named_hosts.of(self.tenant, name) > 0;
-        if token.names.is_empty() && is_addressed && self.replica.format >= TOKEN_NAMES_SINCE {
+        if token.names.is_empty() && is_addressed && self.replica.supports(Capability::JoinTokenNames) {
             return Err(rejected(AgentRejection::NameNeedsToken(Since)));
         }
         // Counting a tenant's agents is slow, and most clusters are far from the limit.

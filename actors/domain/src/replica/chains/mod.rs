@@ -29,7 +29,7 @@ pub use workflows::{AttemptValues, WorkflowRun};
 
 use super::Replica;
 use super::accounts::Tally;
-use super::parameters::DEFERRED_REQUESTERS_SINCE;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
@@ -44,8 +44,7 @@ use runs::{DueStep, EndRecord};
 
 pub use crate::released::in_replica_chains::*;
 
-/// The format version from which runs know their origin, and a retry knows why a step was skipped.
-pub const RUN_ORIGINS_SINCE: u8 = 19;
+crate::released::format_constant!(RUN_ORIGINS_SINCE = RunOrigins);
 
 /// All chains and their open runs.
 #[derive(Clone, Debug, Default)]
@@ -222,9 +221,9 @@ impl Replica {
         // scheduled time, new steps would get their IDs.
         let is_first_end = open.run() == open.id && !self.reopened.contains_key(&open.id);
         let own = RunOrigin { occurrence: open.occurrence, scheduled_at: open.scheduled_at };
-        let own = (self.format >= RUN_ORIGINS_SINCE && is_first_end).then_some(own);
+        let own = (self.supports(Capability::RunOrigins) && is_first_end).then_some(own);
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
-        if self.format >= crate::workflow::FORMAT {
+        if self.supports(Capability::Workflows) {
             let indirect = self.indirect_requesters(open.task, open.occurrence);
             let requesters = indirect.into_iter().chain(open.requested_by.clone());
             self.chains.run_of(open).requesters.extend(requesters);
@@ -233,7 +232,7 @@ impl Replica {
     }
 
     pub(super) fn end_record(&self, sequence: u64) -> EndRecord {
-        EndRecord { sequence, passes_requesters: self.format >= DEFERRED_REQUESTERS_SINCE }
+        EndRecord { sequence, passes_requesters: self.supports(Capability::DeferredRequesters) }
     }
 
     pub(super) fn evolve_chain(&mut self, record: &Record, run_event: &RunEvent) {

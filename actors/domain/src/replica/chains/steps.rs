@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Chains;
 use super::due::StepKey;
-use super::{Chains, RUN_ORIGINS_SINCE};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
 use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin, SkipReason};
@@ -268,7 +269,10 @@ impl ApplyContext<'_> {
             recalled: retried_run.recalled.clone(),
             dropped: behind.into_iter().filter(is_decided_again).collect(),
             reopened: first.iter().map(|ended| (ended.task, ended.execution)).collect(),
-            origin: retried_run.origin.filter(|_| self.replica.format >= RUN_ORIGINS_SINCE).map(Box::new),
+            origin: retried_run
+                .origin
+                .filter(|_| self.replica.supports(Capability::RunOrigins))
+                .map(Box::new),
             forced,
         });
         self.record(self.tenant, event);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage};
@@ -67,7 +68,7 @@ impl ApplyContext<'_> {
     /// A monitor has no workers, so the queue timeout of a manual start is a missed ping.
     pub(in crate::replica) fn as_missed_ping(&self, tenant: TenantId, mut event: Event) -> Event {
         if let Event::TaskTimedOut { task, cause: cause @ GiveUpCause::QueueTimeout, .. } = &mut event
-            && self.replica.format >= monitor::EXPECTED_PING_FORMAT
+            && self.replica.supports(Capability::ExpectedPings)
             && self.replica.monitors.get(tenant, *task).is_some()
         {
             *cause = GiveUpCause::NoPing { since: Since };
@@ -77,7 +78,7 @@ impl ApplyContext<'_> {
 
     /// Updates the monitors whose tasks this command has touched, and migrates more tasks.
     pub(in crate::replica) fn follow_monitors(&mut self) {
-        if self.replica.format < monitor::FORMAT {
+        if !self.replica.supports(Capability::Monitors) {
             return;
         }
         let monitors = &self.replica.monitors;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::keys::PingKeys;
 use super::Replica;
+use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::state::{Execution, Status};
 use crate::identifier::{TaskId, TenantId};
@@ -175,7 +176,9 @@ impl Replica {
         let tenant = record.header.tenant;
         let at = record.header.at;
         match &record.event {
-            Event::FormatAdopted(version, _) if (self.format + 1..=*version).contains(&monitor::FORMAT) => {
+            Event::FormatAdopted(version, _)
+                if (self.format + 1..=*version).contains(&Capability::Monitors.since()) =>
+            {
                 let tasks = self.tasks.iter().filter(|task| monitor::grace_of(&task.rules).is_some());
                 self.monitors.unmigrated = tasks.map(|task| (task.tenant, task.id)).collect();
             }

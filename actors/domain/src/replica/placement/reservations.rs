@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::limits::{ConcurrencyLimit, LimitState};
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
+use crate::capability::Capability;
 use crate::identifier::ExecutionId;
-use crate::workflow::NUMBERS_FORMAT;
 
 /// The claim of the first execution in a line. Lower ones go first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ impl TenantQueue {
 impl Queue {
     /// Applies the rules of a format version.
     pub(in crate::replica) fn adopt_format(&mut self, format: u8) {
-        self.spares_runs = format >= NUMBERS_FORMAT;
+        self.spares_runs = Capability::RunNumbers.is_in(format);
         for tenant in Vec::from_iter(self.tenants.keys().copied()) {
             self.change(tenant, TenantQueue::unsettle);
         }

@@ -19,6 +19,7 @@ use super::apply::ApplyContext;
 use super::snapshot::SnapshotError;
 use super::snapshot_parts::{PartWriter, read_part};
 use super::{CLUSTER_TENANT, Replica};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::{Execution, Grant};
@@ -260,7 +261,7 @@ impl Replica {
     /// Rejects a name under which no command may be applied here.
     pub(super) fn check_resident(&self, tenant: &str) -> Result<(), Rejection> {
         let is_active = matches!(self.place(tenant), Place::Here | Place::Copying(_) | Place::Arrived(_));
-        let is_copy = self.format >= shard::FORMAT && original_of(tenant).is_some();
+        let is_copy = self.supports(Capability::Shards) && original_of(tenant).is_some();
         if is_active && !is_copy { Ok(()) } else { Err(ShardRejection::NotHere.into()) }
     }
 

@@ -5,6 +5,7 @@ use crate::agent::{
     self, AgentEnd, AgentRejection, AgentReport, AgentRequest, AttemptUpdate, BatchSize, HostSelector, Hosts,
     IfOffline, JoinToken, Labels, RunOn,
 };
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::record::Hash;
@@ -53,7 +54,6 @@ impl World {
     /// A tenant with one-slot agents whose role is `web`, and a node that is no host.
     pub(super) fn with_agents(names: &str, definition: &Definition) -> Self {
         let mut world = Self::with_worker(8);
-        world.scheduler(Request::AdoptFormat { version: agent::FORMAT, since: Since }).expect("adopted");
         let uses = u32::try_from(names.split(' ').count()).expect("few");
         let token = JoinToken {
             names: [].into(),
@@ -210,9 +210,6 @@ fn a_bound_attempt_outlasts_silence_and_its_late_result_is_accepted() {
 #[test]
 fn a_kubernetes_job_is_bound_to_the_agent_that_got_it() {
     let mut world = World::with_agents("a b", &on(one()));
-    world
-        .scheduler(Request::AdoptFormat { version: agent::instance::FORMAT, since: Since })
-        .expect("adopted");
     let report = AgentReport { facts: [(agent::KUBERNETES_FACT.into(), "batch".into())].into(), ..report(1) };
     world.observe(AgentRequest::Report { agent: (world.task(TASK).tenant, "a".into()), report });
     world.run_patch();
@@ -366,8 +363,6 @@ fn lost_after_without_hosts_runs_on_a_node_and_never_on_an_agent() {
 #[test]
 fn a_name_that_was_used_or_is_selected_needs_a_token_for_it() {
     let mut world = World::with_agents("db-1", &on(named("db-2")));
-    let adopt = Request::AdoptFormat { version: agent::TOKEN_NAMES_SINCE, since: Since };
-    world.scheduler(adopt).expect("adopted");
     world.manage(AgentRequest::Revoke { name: "db-1".into() }).expect("revoked");
     world.replica = restored(&world.replica);
     let mut join = |allowed: &[&str], name: &str| {

@@ -30,7 +30,6 @@ fn settle(world: &mut World, version: u32, execution: Option<ExecutionId>) {
 #[test]
 fn an_alert_is_raised_once_until_it_is_resolved() {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     put(&mut world);
     let recorded = |world: &World, name: &str| world.count(|event| event.name() == name);
     for _ in 0..2 {
@@ -57,8 +56,7 @@ fn an_alert_is_raised_once_until_it_is_resolved() {
 #[test]
 fn replacing_or_deleting_a_rule_resolves_its_alerts_since_format_17() {
     for (version, expected) in [(16, 0), (17, 3)] {
-        let mut world = World::new();
-        world.scheduler(Request::AdoptFormat { version, since: Since }).expect("adopted");
+        let mut world = World::at(version);
         put(&mut world);
         raise(&mut world, 1, Some(SLOW));
         raise(&mut world, 1, None);

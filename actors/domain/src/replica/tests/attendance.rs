@@ -79,7 +79,7 @@ fn an_unattended_queue_loses_its_place() {
     assert_eq!(over(&mut world, until), [""; 0], "not yet");
     world.now = until.0;
     assert_eq!(over(&mut world, until.minus(WAIT)), [""; 0], "the expiry time does not match");
-    assert_eq!(over(&mut world, until), ["QueueUnattended", "TaskStarted"]);
+    assert_eq!(over(&mut world, until), ["QueueAttendanceExpired", "TaskStarted"]);
     assert_eq!(world.replica.queue().attended().count(), 0);
 }
 

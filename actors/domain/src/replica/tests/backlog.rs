@@ -2,16 +2,15 @@
 
 use super::leases::{complete, lease, queued};
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::state::Stage;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::replica::backlog::BACKLOG_SINCE;
 use crate::task::parameters::Parameter;
 use crate::workflow::WorkflowRequest;
 
 fn world_with(definition: &Definition, runs: usize) -> (World, TaskId) {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: BACKLOG_SINCE, since: Since }).expect("adopted");
     let task = world.create(1, definition, Some(2_000_000));
     for _ in 0..runs {
         world.client(Request::RunTask { task }).expect("run");

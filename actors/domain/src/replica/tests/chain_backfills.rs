@@ -11,8 +11,7 @@ const LOAD: TaskId = TaskId(2);
 
 /// Task 1, and `load` after it.
 pub(super) fn pipeline(format: u8, load: impl FnOnce(Definition) -> Definition) -> World {
-    let mut world = World::with_worker(16);
-    world.scheduler(Request::AdoptFormat { version: format, since: Since }).expect("adopted");
+    let mut world = in_format(format, || World::with_worker(16));
     world.create(1, &manual(), None);
     world.create(2, &load(Definition { overlap: Overlap::Skip, ..after(&[1], AllSucceeded) }), None);
     world

@@ -12,8 +12,7 @@ const PRICES: TaskId = TaskId(2);
 
 /// `orders` is first due at 01:00 and `prices` at 02:00; a report runs after both.
 fn joined(format: u8) -> World {
-    let mut world = World::with_worker(8);
-    world.scheduler(Request::AdoptFormat { version: format, since: Since }).expect("adopted");
+    let mut world = in_format(format, || World::with_worker(8));
     world.create(1, &definition(), Some(HOUR));
     world.create(2, &definition(), Some(2 * HOUR));
     world.create(3, &after(&[1, 2], AllSucceeded), None);

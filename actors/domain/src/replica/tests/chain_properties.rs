@@ -155,10 +155,11 @@ proptest! {
 
     #[test]
     fn each_step_of_each_run_is_decided_once(
+        format in current_formats(),
         links in proptest::collection::vec((any::<u8>(), 0..3_u8), TASKS as usize),
         moves in moves(),
     ) {
-        let mut world = world(&links);
+        let mut world = in_format(format, || world(&links));
         for one in &moves {
             play(&mut world, one);
         }

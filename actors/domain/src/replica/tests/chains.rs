@@ -306,8 +306,8 @@ fn a_run_continues_from_a_snapshot() {
 }
 
 #[test]
-fn more_steps_than_one_command_may_begin_are_continued() {
-    let mut world = World::with_worker(64);
+fn without_metering_more_steps_than_one_command_may_begin_are_continued() {
+    let mut world = in_format(22, || World::with_worker(64));
     world.create(1, &manual(), None);
     for wide in 0..64 {
         world.create(100 + wide, &after(&[1], AllSucceeded), None);

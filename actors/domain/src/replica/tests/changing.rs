@@ -10,7 +10,6 @@ use crate::task::trigger::AfterCondition::AllDone;
 
 fn world(most: Option<u32>) -> World {
     let mut world = World::with_worker(8);
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let quota = Quota { tasks: most, ..Quota::default() };
     world.client(Request::Quota(QuotaRequest { tenant: "acme".into(), quota, since: Since })).expect("put");
     world

@@ -22,12 +22,6 @@ fn every_minute(policy: MisfirePolicy) -> Definition {
 }
 
 impl World {
-    fn adopted(slots: u32) -> Self {
-        let mut world = Self::with_worker(slots);
-        world.scheduler(Request::AdoptFormat { version: 10, since: Since }).expect("adopted");
-        world
-    }
-
     /// Applies as a leader that knows of every correction.
     fn now_known(&mut self, request: Request) -> CommandResponse {
         let corrections = self.replica.corrections().count;
@@ -83,7 +77,7 @@ impl World {
 #[test]
 fn skipped_instants_run_and_early_ones_do_not_run_again() {
     for policy in [MisfirePolicy::Skip, MisfirePolicy::RunLatest, MisfirePolicy::RunAll] {
-        let mut world = World::adopted(1_000);
+        let mut world = World::with_worker(1_000);
         let task = world.create(1, &every_minute(policy), Some(FIRST));
         let mut ran = world.live(task, FIRST + 10 * MINUTE);
         world.now += DAY;
@@ -109,7 +103,7 @@ fn skipped_instants_run_and_early_ones_do_not_run_again() {
 
 #[test]
 fn a_task_that_was_created_by_the_wrong_clock_begins_at_once() {
-    let mut world = World::adopted(8);
+    let mut world = World::with_worker(8);
     world.now += DAY;
     let next = world.now + 1_000;
     let created_at = Timestamp(world.now);
@@ -122,7 +116,7 @@ fn a_task_that_was_created_by_the_wrong_clock_begins_at_once() {
 
 #[test]
 fn a_retry_keeps_its_delay() {
-    let mut world = World::adopted(8);
+    let mut world = World::with_worker(8);
     world.now += DAY;
     let retry = Retry { max_attempts: 3, jitter_per_mille: 0, ..Retry::DEFAULT };
     let task = world.create(1, &Definition { retry, ..definition() }, None);
@@ -138,7 +132,7 @@ fn a_retry_keeps_its_delay() {
 /// Commands in flight during a correction do not move the clock ahead again, and an update is planned again.
 #[test]
 fn a_command_stamped_by_the_wrong_clock_is_applied_at_the_corrected_time() {
-    let mut world = World::adopted(8);
+    let mut world = World::with_worker(8);
     let task = world.create(1, &definition(), Some(FIRST));
     world.now += DAY;
     let create = world.client_command("acme", Request::CreateTasks(vec![new_task(2, &definition(), None)]));
@@ -159,7 +153,7 @@ fn a_command_stamped_by_the_wrong_clock_is_applied_at_the_corrected_time() {
 
 #[test]
 fn a_clock_that_is_a_little_off_is_waited_for_and_a_repeated_correction_changes_nothing() {
-    let mut world = World::adopted(8);
+    let mut world = World::with_worker(8);
     let wrong = world.now + 4_000;
     world.now = wrong;
     world.create(1, &definition(), None);

@@ -3,10 +3,11 @@
 use super::*;
 use crate::agent::AgentRequest;
 use crate::agent::instance::InstanceRequest;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::GiveUpCause;
 use crate::replica::placement::ConcurrencyLimit;
-use crate::workflow::{Axis, Call, NUMBERS_FORMAT, Step, StepWork};
+use crate::workflow::{Axis, Call, Step, StepWork};
 
 type Shares<'a> = &'a [(&'a str, u32)];
 
@@ -36,7 +37,6 @@ fn holding(held: Shares, second: Step) -> Definition {
 /// Starts some of the tasks, which are numbered from 1, and runs them to their end. Returns the errors of deadlocks.
 fn deadlocks(pools: Shares, tasks: &[Definition], started: &[u128]) -> Vec<String> {
     let mut world = World::with_worker(100);
-    world.scheduler(Request::AdoptFormat { version: NUMBERS_FORMAT, since: Since }).expect("adopted");
     for (pool, capacity) in pools {
         let gate = ConcurrencyLimit::Pool((*pool).into());
         world.client(Request::PutGate { gate, capacity: *capacity }).expect("put");

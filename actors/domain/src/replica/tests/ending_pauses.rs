@@ -13,7 +13,6 @@ fn terms(until: i64) -> PauseTerms {
 /// A task that is paused until [`UNTIL`], and its slot.
 fn paused() -> (World, TaskId, u32) {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let task = world.create(1, &definition(), None);
     let slot = world.task(task).slot;
     world.client(Request::PauseTask { task, terms: terms(UNTIL) }).expect("paused");

@@ -98,7 +98,7 @@ fn a_deleted_task_emits_nothing_and_its_open_executions_stop() {
     let later = world.due(task, 1_001_100, Some(1_002_100));
     world.fire(task, 1_000_100, Some(1_001_100));
     world.client(Request::DeleteTask { task, expected_version: None }).expect("deleted");
-    assert_eq!(world.names(), ["TaskCancelled", "TaskDeleted"]);
+    assert_eq!(world.names(), ["TaskCancelled", "PreviousValueKept", "TaskDeleted"]);
     assert!(world.open().is_empty() && world.replica.queue().is_empty());
     world.now = 1_001_100;
     assert_eq!(world.fire_item(later), (0, 0, 1));

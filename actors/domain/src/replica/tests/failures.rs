@@ -151,8 +151,11 @@ fn a_target_can_lengthen_the_retry_delay_but_not_shorten_it() {
 
 proptest! {
     #[test]
-    fn no_attempt_is_made_before_the_target_or_the_back_off_allows_it(asked in proptest::option::of(0..200_000_u64)) {
-        let (wait, recorded) = wait_after(asked.map(Span));
+    fn no_attempt_is_made_before_the_target_or_the_back_off_allows_it(
+        format in current_formats(),
+        asked in proptest::option::of(0..200_000_u64),
+    ) {
+        let (wait, recorded) = in_format(format, || wait_after(asked.map(Span)));
         prop_assert!(wait >= Retry::DEFAULT.initial_delay.0);
         prop_assert!(asked.is_none_or(|asked| wait >= asked));
         prop_assert_eq!(recorded.is_some(), asked.is_some_and(|asked| asked > Retry::DEFAULT.initial_delay.0));

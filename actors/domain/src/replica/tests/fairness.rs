@@ -134,10 +134,11 @@ proptest! {
     /// is granted.
     #[test]
     fn the_waiting_tenant_with_the_fewest_running_executions_is_granted(
+        format in current_formats(),
         steps in proptest::collection::vec((0..4_usize, any::<bool>(), any::<u8>()), 1..150)
     ) {
         let tenants = ["acme", "beta", "gamma", "delta"];
-        let mut world = World::with_worker(5);
+        let mut world = in_format(format, || World::with_worker(5));
         for (tenant, id) in tenants.iter().zip(1..) {
             queue(&mut world, tenant, id, 5, 0);
         }

@@ -4,6 +4,7 @@ use super::agents::{each, named, on, one, succeeded};
 use super::*;
 use crate::agent::instance::{self, Instance, InstanceReport, InstanceRequest, Standing};
 use crate::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, BatchSize, Hosts, IfOffline};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::state::Stage;
 use crate::execution::waits::Wait;
@@ -17,7 +18,6 @@ impl World {
     /// The instance 1 runs as each agent.
     fn with_instances(names: &str, definition: &Definition) -> Self {
         let mut world = Self::with_agents(names, definition);
-        world.scheduler(Request::AdoptFormat { version: instance::FORMAT, since: Since }).expect("adopted");
         names.split(' ').for_each(|name| drop(world.attend(name, process(1, 1))));
         world
     }
@@ -245,7 +245,12 @@ fn a_restored_attempt_waits_for_lost_after_and_each_restore_raises_the_tokens() 
         let mut world = World::with_instances("a", &definition);
         let (execution, stamp) = (world.run_patch(), Timestamp(restored_at).into());
         (world.now, world.index) = (restored_at, world.index + 2);
-        world.records.extend(world.replica.begin_restore(world.index - 1, stamp, instance::FORMAT, false));
+        world.records.extend(world.replica.begin_restore(
+            world.index - 1,
+            stamp,
+            Capability::AgentInstances.since(),
+            false,
+        ));
         world.records.extend(world.replica.revoke_open_work(world.index, stamp, true));
         for (later_ms, is_granted) in [(0, false), (12_999, false), (1, true)] {
             world.now += later_ms;

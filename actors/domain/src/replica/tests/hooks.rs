@@ -1,10 +1,11 @@
 //! Hooks: deduplication, rotation, snapshots and tenant deletion.
 
 use super::{World, restored};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Request;
 use crate::hook::{
-    DELIVERY_IDS_MAX, FORMAT, Hook, HookCredentials, HookRejection, HookRequest, Receipt, Verification,
+    DELIVERY_IDS_MAX, Hook, HookCredentials, HookRejection, HookRequest, Receipt, Verification,
 };
 use crate::record::Hash;
 use crate::response::{Accepted, Rejection};
@@ -12,7 +13,6 @@ use crate::task::sealed::Sealed;
 
 fn world_with_hook() -> World {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: FORMAT, since: Since }).expect("adopted");
     world.client(put("ci", "key", None)).expect("created");
     world
 }

@@ -65,16 +65,14 @@ struct Fixture {
 
 impl Fixture {
     fn new(policy: Policy) -> Self {
-        let mut fixture = Self::on_format(codec::VERSION);
+        let mut fixture = Self { world: World::new() };
         fixture.replace(policy);
         fixture
     }
 
     /// A replica that has no notification yet.
     fn on_format(version: u8) -> Self {
-        let mut world = World::new();
-        assert_eq!(world.scheduler(Request::AdoptFormat { version, since: Since }), Ok(Accepted::Done));
-        Self { world }
+        Self { world: World::at(version) }
     }
 
     /// The stamp of a leader that knows of every clock correction.

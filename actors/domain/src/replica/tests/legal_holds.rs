@@ -20,7 +20,6 @@ fn release(world: &mut World, tenant: &str, name: &str) -> Result<Accepted, Reje
 #[test]
 fn a_hold_covers_a_task_or_a_tenant_until_it_is_released() {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let held = world.create(1, &definition(), None);
     let other = world.create(2, &definition(), None);
     let tenant = world.tenant();

@@ -4,6 +4,7 @@ use super::agents::{named, on, succeeded};
 use super::*;
 use crate::agent::loan::{LentDecision, LentOutcome, Loan, LoanChange, LoanObstacle, LoanRequest};
 use crate::agent::{AgentEnd, AgentId, AgentRejection, AgentRequest, AttemptUpdate};
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Change;
 use crate::replica::placement::ConcurrencyLimit;
@@ -94,6 +95,7 @@ fn the_host_and_not_the_cluster_starts_a_lent_occurrence() {
 #[test]
 fn a_report_may_precede_the_wheel() {
     let mut world = World::with_loan();
+    world.now = minute(1).0 - 1;
     world.report_lent(1, LentDecision::Overlap);
     assert_eq!(world.names(), ["TaskSkipped"]);
     assert!(world.pass_to(1).is_empty());
@@ -143,7 +145,7 @@ fn a_lost_lent_attempt_is_not_repeated() {
 fn a_change_takes_effect_when_the_host_returns_the_loan() {
     let mut world = World::with_loan();
     world.update_task(minute(1));
-    assert_eq!(world.names(), ["TaskUpdated", "LoanRecalled"]);
+    assert_eq!(world.names(), ["PreviousValueKept", "TaskUpdated", "LoanRecalled"]);
     assert!(world.pass_to(2).is_empty());
     world.report_lent(1, LentDecision::Started);
     assert_eq!(world.only_open().task_version, 1);
@@ -231,9 +233,6 @@ fn nothing_is_lent_while_the_tenant_is_paused() {
 #[test]
 fn a_host_whose_clock_is_ahead_settles_no_future_occurrence() {
     let mut world = World::with_loan();
-    world
-        .scheduler(Request::AdoptFormat { version: crate::agent::instance::FORMAT, since: Since })
-        .expect("adopted");
     world.report_lent(1, LentDecision::Missed);
     assert_eq!(world.pending().len(), 4);
     world.change_loan(LoanChange::Recall { loan: world.loan().expect("open").id, since: Since });

@@ -6,8 +6,7 @@ use crate::codec::Since;
 use crate::event::RequeueCause;
 
 fn running(format: u8, definition: &Definition) -> (World, TaskId) {
-    let mut world = World::with_worker(8);
-    world.scheduler(Request::AdoptFormat { version: format, since: Since }).expect("adopted");
+    let mut world = in_format(format, || World::with_worker(8));
     let task = world.create(1, definition, Some(2_000_000));
     world.client(Request::RunTask { task }).expect("run");
     (world, task)
@@ -57,7 +56,6 @@ fn a_lost_node_counts_and_a_hand_back_does_not() {
 #[test]
 fn a_snapshot_keeps_the_length_of_node_leases() {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: 16, since: Since }).expect("adopted");
     assert_eq!(world.replica.node_lease(), Span::seconds(3));
     for _ in 0..2 {
         world.scheduler(Request::SetNodeLease { lease: Span::seconds(7), since: Since }).expect("accepted");

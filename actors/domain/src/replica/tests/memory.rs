@@ -2,10 +2,12 @@
 
 use super::window::keyed;
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::SkipReason;
+use crate::extension::{RejectionExtension, RequestExtension, SkipReasonExtension};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
-use crate::memory::{FORMAT, MemoryRequest, MemorySettings};
+use crate::memory::{MemoryRequest, MemorySettings};
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::task::parameters::Parameter;
 use crate::timer::{DueTime, NewTimer, TimerRequest};
@@ -20,20 +22,15 @@ fn job() -> Definition {
     Definition { action: Action::Queue { queue: "jobs".into(), payload: None }, parameters, ..definition() }
 }
 
-pub(super) fn adopt(world: &mut World, version: u8) {
-    world.scheduler(Request::AdoptFormat { version, since: Since }).expect("adopted");
-}
-
 fn submit(world: &mut World, request: MemoryRequest) -> Vec<&'static str> {
-    world.scheduler(Request::Memory(request, Since)).expect("accepted");
+    world.scheduler(Request::Extension(RequestExtension::Memory(request, Since))).expect("accepted");
     world.names()
 }
 
 /// A cluster that may hold 120,000 bytes, and each tenant 90,000.
 fn world_from(format: u8) -> World {
-    let mut world = World::new();
-    adopt(&mut world, format);
-    adopt(&mut world, FORMAT);
+    let mut world = World::at(format);
+    world.adopt(Capability::MemoryLimits.since());
     submit(&mut world, MemoryRequest::Report(NodeId(1), Some(400_000)));
     world.create(JOB.0, &job(), Some(1_000_000));
     world
@@ -43,7 +40,9 @@ fn world_from(format: u8) -> World {
 fn fill(world: &mut World, tenant: &str) -> (usize, bool) {
     for started in 0..100 {
         let command = world.client_command(tenant, RUN);
-        if let Err(Rejection::MemoryFull(pressure, _)) = world.apply(&command).outcome {
+        if let Err(Rejection::Extension(RejectionExtension::MemoryFull(pressure, _))) =
+            world.apply(&command).outcome
+        {
             return (started, pressure.is_cluster);
         }
     }
@@ -83,7 +82,7 @@ fn pass_minutes(world: &mut World, minutes: u32) {
 
 #[test]
 fn a_full_account_refuses_new_work_until_its_work_has_drained() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     let first = with_key(&mut world, RUN, "first", 1);
     let (started, is_cluster) = fill(&mut world, "acme");
     assert!(started * DEFAULT_BYTES < 90_000 && !is_cluster, "defaults count: {started} started");
@@ -92,13 +91,19 @@ fn a_full_account_refuses_new_work_until_its_work_has_drained() {
     assert!(!world.replica.needs_memory_review());
 
     assert_eq!(with_key(&mut world, RUN, "first", 1), first);
-    assert!(matches!(with_key(&mut world, RUN, "later", 1).outcome, Err(Rejection::MemoryFull(..))));
+    assert!(matches!(
+        with_key(&mut world, RUN, "later", 1).outcome,
+        Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))
+    ));
     let usage = world.replica.memory_usage(None);
     world.client(Request::DeleteCalendar { name: "x".repeat(1_000).into() }).expect_err("unknown");
     assert_eq!(world.replica.memory_usage(None), usage);
     world.fire(JOB, 1_000_000, Some(1_001_000));
     assert_eq!(
-        world.count(|it| matches!(it, Event::TaskSkipped { reason: SkipReason::MemoryFull(_), .. })),
+        world.count(|it| matches!(
+            it,
+            Event::TaskSkipped { reason: SkipReason::Extension(SkipReasonExtension::MemoryFull(_)), .. }
+        )),
         1
     );
 
@@ -110,7 +115,7 @@ fn a_full_account_refuses_new_work_until_its_work_has_drained() {
 
 #[test]
 fn a_full_tenant_leaves_the_rest_of_the_cluster_limit_to_others() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     fill(&mut world, "acme");
     tenants::send(&mut world, "beta", Request::CreateTasks(vec![new_task(JOB.0, &job(), None)]));
     assert!(matches!(fill(&mut world, "beta"), (1..7, true)));
@@ -118,7 +123,7 @@ fn a_full_tenant_leaves_the_rest_of_the_cluster_limit_to_others() {
 
 #[test]
 fn an_upgraded_cluster_only_warns_until_the_limit_is_enforced() {
-    let mut world = world_from(FORMAT - 1);
+    let mut world = world_from(Capability::MemoryLimits.since() - 1);
     (0..20).for_each(|_| drop(world.client(RUN).expect("accepted")));
     assert!(submit(&mut world, MemoryRequest::Review).contains(&"MemoryHigh"));
 
@@ -128,7 +133,7 @@ fn an_upgraded_cluster_only_warns_until_the_limit_is_enforced() {
 
 #[test]
 fn the_limits_follow_the_smallest_member() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     for (bytes, expected) in [(Some(900_000), 120_000), (Some(200_000), 60_000), (None, 120_000)] {
         submit(&mut world, MemoryRequest::Report(NodeId(2), bytes));
         assert_eq!(world.replica.memory_limits().cluster_bytes, Some(expected));
@@ -137,7 +142,7 @@ fn the_limits_follow_the_smallest_member() {
 
 #[test]
 fn due_timers_of_a_full_account_fire_as_fast_as_their_executions_end() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     let task = world.create(2, &Definition { trigger: Trigger::Timer { since: Since }, ..job() }, None);
     let set = |keys: std::ops::Range<u32>| {
         let due = DueTime::In(Span::ZERO);
@@ -147,7 +152,10 @@ fn due_timers_of_a_full_account_fire_as_fast_as_their_executions_end() {
     };
     world.client(set(0..250)).expect("set");
     fill(&mut world, "acme");
-    assert!(matches!(world.client(set(250..251)), Err(Rejection::MemoryFull(..))));
+    assert!(matches!(
+        world.client(set(250..251)),
+        Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))
+    ));
     world.client(set(0..1)).expect("a pending timer can be postponed");
 
     for _ in 0..4 {
@@ -163,12 +171,11 @@ fn due_timers_of_a_full_account_fire_as_fast_as_their_executions_end() {
 
 #[test]
 fn a_key_is_remembered_for_an_hour_across_the_upgrade_whatever_its_length() {
-    let mut world = World::new();
-    adopt(&mut world, FORMAT - 1);
+    let mut world = World::at(Capability::MemoryLimits.since() - 1);
     world.create(JOB.0, &job(), None);
     let long = "k".repeat(255);
     let earlier = with_key(&mut world, RUN, "earlier", 1);
-    adopt(&mut world, FORMAT);
+    world.adopt(Capability::MemoryLimits.since());
     let later = with_key(&mut world, RUN, &long, 1);
 
     pass_minutes(&mut world, 60);
@@ -184,7 +191,7 @@ fn a_key_is_remembered_for_an_hour_across_the_upgrade_whatever_its_length() {
 
 #[test]
 fn the_key_of_a_lease_outlives_its_command_only_while_an_attempt_is_held() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     world.client(RUN).expect("accepted");
     let leased = with_key(&mut world, lease(1), "lease", 1);
     pass_minutes(&mut world, 20);
@@ -197,7 +204,7 @@ fn the_key_of_a_lease_outlives_its_command_only_while_an_attempt_is_held() {
 
 #[test]
 fn a_one_off_task_runs_although_the_account_is_full() {
-    let mut world = world_from(FORMAT);
+    let mut world = world_from(Capability::MemoryLimits.since());
     let trigger = Trigger::Once { at: Timestamp(1_000_500), if_past: crate::task::trigger::IfPast::Run };
     let task = world.create(2, &Definition { trigger, ..job() }, Some(1_000_500));
     fill(&mut world, "acme");

@@ -60,9 +60,11 @@ mod unattended;
 mod window;
 mod workflows;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use super::Replica;
+use crate::codec::{LAST_RELEASED, VERSION};
 use crate::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
@@ -95,16 +97,45 @@ pub(super) struct World {
 
 pub(super) const WORKER: (NodeId, Incarnation) = (NodeId(1), Incarnation(11));
 
+thread_local! {
+    static STARTING_FORMAT: Cell<u8> = const { Cell::new(VERSION) };
+}
+
+/// Builds a fixture whose worlds start in this format instead of the newest.
+pub(super) fn in_format<T>(format: u8, build: impl FnOnce() -> T) -> T {
+    let before = STARTING_FORMAT.replace(format);
+    let built = build();
+    STARTING_FORMAT.set(before);
+    built
+}
+
+/// The formats that clusters run: the newest, and the last release's until they have upgraded.
+pub(super) fn current_formats() -> std::ops::RangeInclusive<u8> {
+    LAST_RELEASED..=VERSION
+}
+
 impl World {
     pub(super) fn new() -> Self {
-        Self {
+        Self::at(STARTING_FORMAT.get())
+    }
+
+    pub(super) fn at(format: u8) -> Self {
+        let mut world = Self {
             replica: Replica::default(),
             records: Vec::new(),
             now: 1_000_000,
             index: 0,
             commands: 0,
             reports: 0,
-        }
+        };
+        world.adopt(format);
+        world
+    }
+
+    #[track_caller]
+    pub(super) fn adopt(&mut self, version: u8) {
+        self.scheduler(Request::AdoptFormat { version, since: crate::codec::Since }).expect("adopted");
+        assert_eq!(self.replica.format(), version, "a format is never lowered: see `in_format`");
     }
 
     pub(super) fn with_worker(slots: u32) -> Self {

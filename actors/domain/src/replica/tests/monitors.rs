@@ -1,11 +1,12 @@
 //! Monitors: every ping is accepted, none counts for a later period, and every outage is recorded on time.
 
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Change;
 use crate::deadline::Deadline;
 use crate::monitor::MonitorState::{self, Down, Late, New, Paused, Up};
-use crate::monitor::{FORMAT, MonitorRequest, Ping, PingOutcome, QUEUE};
+use crate::monitor::{MonitorRequest, Ping, PingOutcome, QUEUE};
 use crate::task::state::PauseTerms;
 use crate::task::trigger::{Dst, Syntax};
 
@@ -32,7 +33,7 @@ fn on_the_hour() -> Trigger {
 
 impl Watched {
     fn new(trigger: Trigger) -> Self {
-        Self::in_format(FORMAT, trigger)
+        Self::in_format(Capability::Monitors.since(), trigger)
     }
 
     fn in_format(version: u8, trigger: Trigger) -> Self {
@@ -46,14 +47,13 @@ impl Watched {
             deadline,
             ..Definition::new("job", trigger, action)
         };
-        let mut watched = Self { world: World::new(), definition };
-        watched.adopt(version);
+        let mut watched = Self { world: World::at(version), definition };
         watched.world.create(JOB.0, &watched.definition, Some(HOUR));
         watched
     }
 
     fn adopt(&mut self, version: u8) {
-        self.world.scheduler(Request::AdoptFormat { version, since: Since }).expect("adopted");
+        self.world.adopt(version);
     }
 
     fn advance_to(&mut self, to: i64) {
@@ -212,10 +212,10 @@ fn a_skipped_occurrence_needs_no_ping() {
 
 #[test]
 fn a_stored_task_becomes_a_monitor_and_keeps_the_deadline_of_its_open_execution() {
-    let mut watched = Watched::in_format(FORMAT - 1, on_the_hour());
+    let mut watched = Watched::in_format(Capability::Monitors.since() - 1, on_the_hour());
     watched.advance_to(HOUR + MINUTE);
     assert_eq!(watched.world.open().len(), 1, "the older format queues an execution");
-    watched.adopt(FORMAT);
+    watched.adopt(Capability::Monitors.since());
     assert!(watched.world.open().is_empty());
     assert_eq!([HOUR + MINUTE, HOUR + 10 * MINUTE].map(|at| watched.state_at(at)), [Late, Down]);
 }
@@ -250,8 +250,8 @@ fn a_clock_correction_rewinds_the_expected_ping() {
 
 #[test]
 fn a_snapshot_and_a_replay_reproduce_the_monitors() {
-    let mut watched = Watched::in_format(FORMAT - 1, hourly());
-    watched.adopt(FORMAT);
+    let mut watched = Watched::in_format(Capability::Monitors.since() - 1, hourly());
+    watched.adopt(Capability::Monitors.since());
     watched.ping_at(3 * HOUR, START);
     let replica = &watched.world.replica;
     let mut replayed = Replica::default();

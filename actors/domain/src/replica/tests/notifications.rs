@@ -9,8 +9,6 @@ const SENT: Delivery = Delivery::Sent { messages: 1 };
 /// A world with a notification, and the last event before it.
 fn world() -> (World, u64) {
     let mut world = World::new();
-    let adopted = world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since });
-    assert_eq!(adopted, Ok(Accepted::Done));
     let text = || Sealed::in_clear(b"{}".to_vec());
     let put = NotificationRequest::Put { name: "n".into(), rule: text(), channel: text(), since: Since };
     assert_eq!(send(&mut world, put), Ok(Accepted::Notification { version: 1, since: Since }));

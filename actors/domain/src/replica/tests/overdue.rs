@@ -22,7 +22,6 @@ fn bounded() -> Definition {
 
 fn world_with(slots: u32, definition: &Definition) -> World {
     let mut world = World::with_worker(slots);
-    world.scheduler(Request::AdoptFormat { version: 17, since: Since }).expect("adopted");
     world.create(1, definition, Some(FIRST));
     world
 }

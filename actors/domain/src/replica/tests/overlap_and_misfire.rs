@@ -77,10 +77,13 @@ fn held_executions_are_released_when_overlap_becomes_allowed() {
         next: Some(Timestamp(1_000_400)),
     };
     world.client(update(&queueing)).expect("updated");
-    assert_eq!(world.names(), ["TaskUpdated"], "they wait in turn as before");
+    assert_eq!(world.names(), ["PreviousValueKept", "TaskUpdated"], "they wait in turn as before");
     world.client(update(&definition())).expect("updated");
     // Those that follow would keep the task busy for ever.
-    assert_eq!(world.names(), ["TaskUpdated", "TaskReleased", "TaskReleased", "TaskStarted", "TaskStarted"]);
+    assert_eq!(
+        world.names(),
+        ["PreviousValueKept", "TaskUpdated", "TaskReleased", "TaskReleased", "TaskStarted", "TaskStarted"]
+    );
     assert_eq!(released_by(&world), [ReleaseCause::OverlapAllowed; 2]);
     assert!(world.open().iter().all(|open| open.grant().is_some()));
 }

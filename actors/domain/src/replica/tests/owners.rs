@@ -10,9 +10,7 @@ use crate::execution::state::{CancelCause, Stage};
 use crate::security::{SecurityEvent, SecurityRequest};
 
 fn world(format: u8) -> World {
-    let mut world = World::with_worker(2);
-    world.scheduler(Request::AdoptFormat { version: format, since: Since }).expect("adopted");
-    world
+    in_format(format, || World::with_worker(2))
 }
 
 fn set_disabled(world: &mut World, is_disabled: bool) {
@@ -94,11 +92,14 @@ fn fail_running_attempts(world: &mut World) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(15), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_attempt_starts_while_the_owner_is_disabled(steps in prop::collection::vec((0..9_u8, 0..3_usize), 1..60)) {
-        let mut world = world(codec::VERSION);
+    fn no_attempt_starts_while_the_owner_is_disabled(
+        format in current_formats(),
+        steps in prop::collection::vec((0..9_u8, 0..3_usize), 1..60),
+    ) {
+        let mut world = world(format);
         let serial = Definition { overlap: Overlap::QueueAll, ..definition() };
         let definitions = (1..).zip([definition(), serial, queued()]);
         let tasks: Vec<TaskId> = definitions.map(|(id, each)| world.create(id, &with_retries(each), None)).collect();

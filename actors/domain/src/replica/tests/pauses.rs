@@ -11,12 +11,6 @@ const MINUTE: i64 = 60_000;
 /// The first minute in which tasks here are due.
 const FIRST: i64 = 17 * MINUTE;
 
-fn adopted() -> World {
-    let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: 10, since: Since }).expect("adopted");
-    world
-}
-
 /// Due every minute, with a grace of one minute and a catch-up window of a year.
 fn every_minute(policy: MisfirePolicy) -> Definition {
     Definition {
@@ -40,7 +34,7 @@ fn paused(world: &mut World, definition: &Definition, first: i64, pause: i64) ->
 /// after the first.
 #[track_caller]
 fn check(definition: &Definition, pause: i64, ran: usize, passed_over: u32) {
-    let mut world = adopted();
+    let mut world = World::new();
     let task = paused(&mut world, definition, FIRST, pause);
     let (all_that_ran, total_passed) = world.fire_due(task, definition);
     assert_eq!((all_that_ran.len(), total_passed), (ran, passed_over), "{:?}", definition.misfire);
@@ -63,7 +57,7 @@ fn run_latest_runs_one_however_many_are_recent() {
         trigger: Trigger::Interval { every: Span::seconds(1), anchor: Some(Timestamp(0)) },
         ..every_minute(policy)
     };
-    let mut world = adopted();
+    let mut world = World::new();
     let definition = every_second(MisfirePolicy::RunLatest);
     let task = paused(&mut world, &definition, FIRST, 40_500);
     assert_eq!(world.fire_due(task, &definition), (vec![FIRST + 40_000], 40));
@@ -95,7 +89,7 @@ fn a_one_time_instant_is_withheld_like_any_other() {
         ..every_minute(policy)
     };
     let ran = |policy, at: i64, pause: i64| {
-        let mut world = adopted();
+        let mut world = World::new();
         let definition = once(policy, at);
         let task = paused(&mut world, &definition, at.max(1_000_001), pause);
         world.fire_due(task, &definition).0.len()
@@ -108,7 +102,7 @@ fn a_one_time_instant_is_withheld_like_any_other() {
 /// A definition that runs an instant of the past does so whenever its task may.
 #[test]
 fn an_instant_that_was_past_at_creation_is_not_withheld() {
-    let mut world = adopted();
+    let mut world = World::new();
     let definition = Definition {
         trigger: Trigger::Once { at: Timestamp(900_000), if_past: IfPast::Run },
         ..every_minute(MisfirePolicy::Skip)
@@ -127,7 +121,7 @@ fn an_occurrence_moved_into_a_pause_is_withheld_too() {
         (MisfirePolicy::RunLatest, 10_000, 1),
         (MisfirePolicy::RunAll, 70 * MINUTE, 0),
     ] {
-        let mut world = adopted();
+        let mut world = World::new();
         let daily = Definition {
             trigger: Trigger::Interval { every: Span::hours(24), anchor: Some(Timestamp(FIRST)) },
             ..every_minute(policy)
@@ -156,7 +150,7 @@ fn an_occurrence_moved_into_a_pause_is_withheld_too() {
 fn a_delay_that_outlives_the_pause_is_no_lateness() {
     let definition = Definition { jitter: Span::minutes(50), ..every_minute(MisfirePolicy::Skip) };
     let pause = 30 * MINUTE;
-    let mut world = adopted();
+    let mut world = World::new();
     let task = paused(&mut world, &definition, FIRST, pause);
     let end = FIRST + pause;
     let mut withheld = 0;
@@ -177,7 +171,7 @@ fn a_delay_that_outlives_the_pause_is_no_lateness() {
 /// Every member applies the rules of the oldest one.
 #[test]
 fn under_an_older_format_a_recent_paused_instant_is_only_late() {
-    let mut world = World::new();
+    let mut world = World::at(9);
     let definition = every_minute(MisfirePolicy::Skip);
     let task = paused(&mut world, &definition, FIRST, 20_000);
     assert_eq!(world.fire_due(task, &definition), (vec![FIRST], 0));

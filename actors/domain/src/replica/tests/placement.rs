@@ -67,7 +67,7 @@ fn load_is_spread_by_free_slots() {
 
 #[test]
 fn a_worker_that_changes_its_slots_keeps_its_attempts() {
-    let mut world = World::with_worker(1);
+    let mut world = in_format(15, || World::with_worker(1));
     for id in 1..=4 {
         let task = world.create(id, &definition(), None);
         world.client(Request::RunTask { task }).expect("queued");
@@ -75,8 +75,7 @@ fn a_worker_that_changes_its_slots_keeps_its_attempts() {
     let running = |world: &World| world.open().iter().filter(|open| open.grant().is_some()).count();
     world.join(WORKER, 3);
     assert_eq!(running(&world), 1, "older formats ignore a second join");
-    let adopt = Request::AdoptFormat { version: crate::codec::VERSION, since: crate::codec::Since };
-    world.scheduler(adopt).expect("adopted");
+    world.adopt(crate::codec::VERSION);
     for slots in [3, 3, 1] {
         world.join(WORKER, slots);
         assert_eq!((running(&world), world.replica.workers()[&WORKER].slots), (3, slots));
@@ -337,7 +336,6 @@ fn a_late_join_does_not_displace_the_current_incarnation() {
 #[test]
 fn a_node_s_settings_are_recorded_when_they_change() {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let mut report_settings = |settings: &[(&str, &str)]| {
         let settings = settings.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
         let node_settings = NodeSettings { node: WORKER.0, settings, since: Since };

@@ -408,9 +408,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_is_proposed_the_invariants_hold(steps in moves()) {
+    fn whatever_is_proposed_the_invariants_hold(format in current_formats(), steps in moves()) {
         let mut player =
-            Player { world: World::new(), last: None, starts: 0, workers: BTreeMap::new() };
+            Player { world: World::at(format), last: None, starts: 0, workers: BTreeMap::new() };
         let mut held = BTreeMap::new();
         for step in &steps {
             player.play(step);

@@ -8,7 +8,6 @@ use crate::replica::placement::WaitsFor;
 
 fn world(quota: Quota) -> World {
     let mut world = World::with_worker(8);
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     put(&mut world, quota);
     world
 }

@@ -38,13 +38,8 @@ fn keyed(max_concurrent: Option<u32>, rate: Option<Rate>) -> Definition {
     Definition { per_key, ..mailing(definition()) }
 }
 
-fn adopt(world: &mut World) {
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
-}
-
 fn world_with(definition: &Definition) -> World {
     let mut world = World::with_worker(64);
-    adopt(&mut world);
     world.create(1, definition, None);
     world
 }
@@ -130,7 +125,6 @@ fn an_external_worker_keeps_its_turn_at_a_rate_that_it_shares_with_nodes() {
 #[test]
 fn hosts_wait_for_a_rate() {
     let mut world = World::with_agents("a b", &mailing(on(named("a"))));
-    adopt(&mut world);
     put(&mut world, mail(), per_second(1));
     run(&mut world, 0);
     let task = world.create(2, &mailing(on(named("b"))), None);
@@ -229,10 +223,11 @@ proptest! {
 
     #[test]
     fn snapshots_and_folds_decide_alike_and_nothing_stays_queued(
+        format in current_formats(),
         steps in prop::collection::vec((0..12_u8, any::<u8>()), 1..60),
     ) {
         let definition = Definition { max_concurrent: Some(4), ..keyed(Some(2), Some(per_second(2))) };
-        let (mut world, mut restarted) = (world_with(&definition), world_with(&definition));
+        let [mut world, mut restarted] = [(); 2].map(|()| in_format(format, || world_with(&definition)));
         for (action, which) in steps {
             restarted.replica = restored(&restarted.replica);
             play(&mut world, action, which);

@@ -25,7 +25,6 @@ fn put(world: &mut World, value: &Sealed) {
 
 fn world() -> World {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     put(&mut world, &encrypted_under(1, b"old"));
     world
 }

@@ -9,13 +9,6 @@ use crate::replica::CLUSTER_TENANT;
 use crate::security::{ApiKey, KeyLimits, SecretScope, SecurityRequest};
 
 /// A world whose members read every format.
-fn world() -> World {
-    let mut world = World::new();
-    let adopted = world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since });
-    assert_eq!(adopted, Ok(Accepted::Done));
-    world
-}
-
 fn send(world: &mut World, tenant: &str, request: SecurityRequest) -> Result<Accepted, Rejection> {
     let command = world.client_command(tenant, Request::Security(request));
     world.apply(&command).outcome
@@ -41,7 +34,7 @@ fn key(name: &str, id: u64) -> SecurityRequest {
 
 #[test]
 fn each_value_of_a_secret_is_a_version_and_tenants_have_their_own() {
-    let mut world = world();
+    let mut world = World::new();
     for (tenant, version) in [("acme", 1), ("acme", 2), ("other", 1), ("acme", 3)] {
         assert_eq!(put(&mut world, tenant, b"x"), Ok(Accepted::Secret { version, since: Since }), "{tenant}");
     }
@@ -55,7 +48,7 @@ fn each_value_of_a_secret_is_a_version_and_tenants_have_their_own() {
 
 #[test]
 fn a_key_is_found_by_its_id_until_it_is_revoked() {
-    let mut world = world();
+    let mut world = World::new();
     assert_eq!(send(&mut world, "acme", key("ci", 1)), Ok(Accepted::Done));
     let taken = Rejection::ApiKeyExists { name: "ci".into(), since: Since };
     assert_eq!(send(&mut world, "acme", key("ci", 2)), Err(taken));
@@ -73,7 +66,7 @@ fn a_key_is_found_by_its_id_until_it_is_revoked() {
 
 #[test]
 fn a_revoked_token_is_remembered_until_it_has_expired() {
-    let mut world = world();
+    let mut world = World::new();
     let revoke =
         |id: &str, expires_at| SecurityRequest::RevokeToken { id: id.into(), expires_at, since: Since };
     let soon = Timestamp(world.now + 1_000);
@@ -91,7 +84,7 @@ fn a_revoked_token_is_remembered_until_it_has_expired() {
 
 #[test]
 fn tasks_of_a_disabled_user_do_not_run_until_they_are_enabled() {
-    let mut world = world();
+    let mut world = World::new();
     let definition = Definition { max_runs: Some(1), ..definition() };
     let task = world.create(1, &definition, Some(1_000_000));
     let set = |world: &mut World, request| send(world, "acme", request).expect("done");
@@ -109,7 +102,7 @@ fn tasks_of_a_disabled_user_do_not_run_until_they_are_enabled() {
 
 #[test]
 fn a_revoked_key_is_disabled_until_its_name_is_reused() {
-    let mut world = world();
+    let mut world = World::new();
     let disabled = |world: &World| world.replica.security().is_disabled(world.tenant(), &"key:ci".into());
     for id in [1, 2] {
         assert_eq!(send(&mut world, "acme", key("ci", id)), Ok(Accepted::Done));
@@ -123,7 +116,7 @@ fn a_revoked_key_is_disabled_until_its_name_is_reused() {
 /// Nodes report activities of any actor. The record names the actor and goes into their tenant's hash chain.
 #[test]
 fn an_activity_is_recorded_in_its_tenant_s_hash_chain_and_changes_nothing() {
-    let mut world = world();
+    let mut world = World::new();
     put(&mut world, "acme", b"x").expect("a tenant");
     let activity = |tenant: &str| Activity {
         kind: ActivityKind::AuditRead { what: "events".into() },
@@ -151,7 +144,7 @@ fn an_activity_is_recorded_in_its_tenant_s_hash_chain_and_changes_nothing() {
 
 #[test]
 fn secrets_and_keys_are_part_of_the_state() {
-    let mut world = world();
+    let mut world = World::new();
     put(&mut world, "acme", b"sealed").expect("put");
     send(&mut world, "acme", key("ci", 1)).expect("made");
     let mut folded = Replica::default();
@@ -171,7 +164,7 @@ fn scope(labels: &[&str], owners: &[&str]) -> SecretScope {
 
 #[test]
 fn a_scope_survives_new_values_and_snapshots_but_not_deletion() {
-    let mut world = world();
+    let mut world = World::new();
     let value = || Sealed::in_clear(b"value".to_vec());
     let qa = scope(&["team=qa"], &["ann"]);
     let set =

@@ -23,9 +23,6 @@ fn clusters() -> (World, World) {
     let (mut source, mut target) = (World::with_worker(4), World::new());
     target.join((NodeId(1), Incarnation(22)), 4);
     target.commands = 1_000;
-    for world in [&mut source, &mut target] {
-        world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).unwrap();
-    }
     let other = target.client_command("other", Request::CreateTasks(vec![new_task(9, &definition(), None)]));
     target.apply(&other).outcome.unwrap();
     source.create(TASK.0, &definition(), Some(1_001_000));

@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::memory::adopt;
 use super::tenants::{calendar, send, snapshot};
 use super::*;
 use crate::alert::AlertRequest;
@@ -73,15 +72,15 @@ fn grow(world: &mut World, number: u128, padding: usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, rng_seed: RngSeed::Fixed(24), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 12, ..ProptestConfig::default() })]
 
     #[test]
     fn collections_beyond_the_size_of_a_part_are_read_back(
         part_bytes in 1..16_usize, items in 16..24_u128, upgrade_at in 0..16_u128, padding in 0..100_usize,
     ) {
-        let mut world = World::new();
+        let mut world = World::at(VERSION - 1);
         for number in 0..items {
-            adopt(&mut world, VERSION - u8::from(number < upgrade_at));
+            world.adopt(VERSION - u8::from(number < upgrade_at));
             grow(&mut world, number, padding);
         }
 
@@ -105,7 +104,6 @@ fn jobs_do_not_repeat_the_definition_of_any_version_of_their_task() {
         Definition { action, ..definition() }
     };
     let mut world = World::new();
-    adopt(&mut world, VERSION);
     let task = world.create(1, &definition(), None);
     for letter in ["a", "b", "c"] {
         let NewTask { rules, definition, next, .. } = new_task(1, &with_payload(letter), None);

@@ -58,7 +58,6 @@ fn mentions(replica: &Replica) -> bool {
 /// A tenant with one resource of every kind, and a second tenant.
 fn world() -> World {
     let mut world = World::with_worker(2);
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let name = Arc::<str>::from(PLANTED);
     let text = || Sealed::in_clear(PLANTED.into());
     let since = Since;
@@ -177,7 +176,6 @@ fn assert_consistent(world: &World) {
 #[test]
 fn a_large_tenant_is_deleted_in_several_commands() {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: codec::VERSION, since: Since }).expect("adopted");
     let ids: Vec<u128> = (1..=TENANT_TASKS_PER_COMMAND_MAX as u128 + 5).collect();
     for some in ids.chunks(CREATES_PER_COMMAND_MAX) {
         let tasks = some.iter().map(|id| new_task(*id, &definition(), None)).collect();

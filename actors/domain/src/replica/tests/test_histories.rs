@@ -2,17 +2,17 @@
 
 use super::leases::{lease, queued};
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::execution::artifact::Artifact;
 use crate::record::Hash;
-use crate::test_history::{FORMAT, PART_BYTES_MAX, RESULTS_PATH, TestHistoryHead, TestRecordPart};
+use crate::test_history::{PART_BYTES_MAX, RESULTS_PATH, TestHistoryHead, TestRecordPart};
 
 const TASK: TaskId = TaskId(1);
 
 impl World {
     fn with_tests() -> Self {
         let mut world = Self::with_worker(1);
-        world.scheduler(Request::AdoptFormat { version: FORMAT, since: Since }).expect("adopted");
         world.create(1, &queued(), None);
         world
     }

@@ -1,10 +1,11 @@
 //! Timers, and the deletion of finished tasks.
 
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::task::state::PauseTerms;
 use crate::task::trigger::IfPast;
-use crate::timer::{DueTime, FORMAT, NewTimer, OPEN_PER_TASK_MAX, TimerRejection, TimerRequest};
+use crate::timer::{DueTime, NewTimer, OPEN_PER_TASK_MAX, TimerRejection, TimerRequest};
 
 const TASK: TaskId = TaskId(1);
 
@@ -14,7 +15,6 @@ fn timer(key: &str, delay: u64) -> NewTimer {
 
 fn world() -> World {
     let mut world = World::new();
-    world.scheduler(Request::AdoptFormat { version: FORMAT, since: Since }).expect("adopted");
     world.create(1, &Definition::new("remind", Trigger::Timer { since: Since }, definition().action), None);
     world
 }
@@ -75,7 +75,7 @@ fn timers_wait_during_a_pause() {
 
 #[test]
 fn a_backlog_stays_pending_in_a_snapshot_and_in_a_fold() {
-    let mut world = world();
+    let mut world = in_format(Capability::Backlogs.since() - 1, world);
     for part in 0..12 {
         set(&mut world, (0..1_000).map(|number| timer(&format!("{part}-{number}"), 0)));
     }
@@ -89,9 +89,7 @@ fn a_backlog_stays_pending_in_a_snapshot_and_in_a_fold() {
     }
     assert_eq!(fire_after(&mut world, 0), ["10-0", "10-1", "10-2"]);
 
-    world
-        .scheduler(Request::AdoptFormat { version: crate::replica::backlog::BACKLOG_SINCE, since: Since })
-        .expect("adopted");
+    world.adopt(Capability::Backlogs.since());
     assert_eq!(fire_after(&mut world, 0).len(), 1_997, "from this format on, the rest fires");
     world.client(Request::DeleteTask { task: TASK, expected_version: None }).expect("deleted");
     assert_eq!(world.open().len(), 1_997);
@@ -110,7 +108,7 @@ fn pending_timers_keep_their_trigger_and_end_with_their_task() {
     let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next };
     assert_eq!(world.client(update), Err(Rejection::Timer(TimerRejection::Pending { count: 1 }, Since)));
     world.client(Request::DeleteTask { task: TASK, expected_version: None }).expect("deleted");
-    assert_eq!(world.names(), ["TaskCancelled", "TaskDeleted"]);
+    assert_eq!(world.names(), ["TaskCancelled", "PreviousValueKept", "TaskDeleted"]);
     assert_eq!(world.replica.timers_of(world.tenant()).count(), 0);
 }
 

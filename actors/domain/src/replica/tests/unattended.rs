@@ -9,9 +9,7 @@ use crate::replica::placement::ConcurrencyLimit;
 const NOTHING: [&str; 0] = [];
 
 fn waiting(definition: &Definition, runs: usize) -> World {
-    let (mut world, _) = world_with(definition, runs);
-    world.scheduler(Request::AdoptFormat { version: 17, since: Since }).expect("adopted");
-    world
+    world_with(definition, runs).0
 }
 
 /// Proposes both changes for a queue, and returns the events of the one that holds, if any.

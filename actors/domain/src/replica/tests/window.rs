@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::command::Idempotency;
-use crate::limits::CREATES_PER_COMMAND_MAX;
+use crate::limits::{COMMAND_WINDOW, CREATES_PER_COMMAND_MAX, WINDOW_TICK};
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
 
@@ -14,15 +14,22 @@ pub(super) fn keyed(mut command: Command, id: u128, key: &str, digest: u8) -> Co
     command
 }
 
+/// The window follows a proposed floor only after as many ticks as it has minutes.
+fn advance_to(world: &mut World, floor: Timestamp) {
+    for _ in 0..=COMMAND_WINDOW.0 / WINDOW_TICK.0 {
+        world.scheduler(Request::AdvanceWindow { commands: floor, keys: floor }).expect("advances");
+    }
+}
+
 #[test]
 fn a_repeated_command_returns_its_first_outcome_and_changes_nothing() {
     let mut world = World::new();
     let create = world.client_command("acme", Request::CreateTasks(vec![new_task(1, &definition(), None)]));
     let first = world.apply(&create);
+    assert_eq!(first.index, world.index);
     let records = world.records.len();
     assert_eq!(world.apply(&create), first);
     assert_eq!(world.records.len(), records);
-    assert_eq!(first.index, 1);
 }
 
 #[test]
@@ -40,9 +47,7 @@ fn a_command_older_than_the_window_is_refused_as_expired() {
     let old = world.client_command("acme", Request::CreateTasks(vec![new_task(1, &definition(), None)]));
     world.apply(&old);
     world.now += 1_000_000;
-    let commands = Timestamp(1_500_000);
-    let keys = Timestamp(1_500_000);
-    world.scheduler(Request::AdvanceWindow { commands, keys }).expect("advances");
+    advance_to(&mut world, Timestamp(1_500_000));
     assert_eq!(world.apply(&old).outcome, Err(Rejection::Expired { floor: Timestamp(1_500_000) }));
     assert_eq!(world.replica.tasks().len(), 1);
 }
@@ -60,10 +65,10 @@ fn a_forgotten_command_from_a_fast_clock_is_not_applied_again() {
     world.client(Request::DeleteTask { task: TaskId(1), expected_version: None }).expect("deleted");
     world.now += 1_000_000;
     let floor = Timestamp(1_030_000);
-    world.scheduler(Request::AdvanceWindow { commands: floor, keys: floor }).expect("advances");
+    advance_to(&mut world, floor);
     assert_eq!(world.apply(&ahead), first, "it is remembered for the whole deduplication window");
     let floor = Timestamp(1_060_001);
-    world.scheduler(Request::AdvanceWindow { commands: floor, keys: floor }).expect("advances");
+    advance_to(&mut world, floor);
     assert_eq!(world.apply(&ahead).outcome, Err(Rejection::Expired { floor }));
     assert_eq!(world.replica.tasks().len(), 0);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::record::Hash;
@@ -70,14 +71,8 @@ fn name_of(open: &Execution) -> Option<String> {
 }
 
 impl World {
-    fn for_workflows(slots: u32) -> Self {
-        let mut world = Self::with_worker(slots);
-        world.scheduler(Request::AdoptFormat { version: workflow::FORMAT, since: Since }).expect("adopted");
-        world
-    }
-
     fn started(definition: &Definition) -> (Self, ExecutionId) {
-        let mut world = Self::for_workflows(2_000);
+        let mut world = Self::with_worker(2_000);
         world.create(1, definition, None);
         let run = world.start_run();
         (world, run)
@@ -227,7 +222,7 @@ fn nothing_follows_an_approval_that_is_rejected_or_has_expired() {
 #[test]
 fn a_stopped_run_cleans_up_before_it_releases_its_resources() {
     for (times_out, expected) in [(false, Status::Cancelled), (true, Status::TimedOut)] {
-        let mut world = World::for_workflows(10);
+        let mut world = World::with_worker(10);
         let gate = ConcurrencyLimit::Pool("staging".into());
         world.client(Request::PutGate { gate, capacity: 1 }).expect("a pool");
         let definition = Definition {
@@ -255,7 +250,7 @@ fn a_stopped_run_cleans_up_before_it_releases_its_resources() {
 
 #[test]
 fn limits_of_one_leave_room_for_a_run_s_steps() {
-    let mut world = World::for_workflows(1);
+    let mut world = World::with_worker(1);
     for gate in [ConcurrencyLimit::Tenant, ConcurrencyLimit::Label("team=qa".into())] {
         world.client(Request::PutGate { gate, capacity: 1 }).expect("a limit");
     }
@@ -351,7 +346,7 @@ fn a_given_value_precedes_the_cause_and_the_default() {
         ),
         (Request::Workflow(given, Since), r#""head","days":1"#),
     ] {
-        let mut world = World::for_workflows(1);
+        let mut world = World::with_worker(1);
         world.create(
             1,
             &Definition { parameters: parameters.clone(), trigger: trigger.clone(), ..definition() },
@@ -368,7 +363,7 @@ fn a_user_who_caused_a_run_through_an_event_or_a_chain_may_not_approve_it() {
     let on_push = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
     let condition = crate::task::trigger::AfterCondition::AllSucceeded;
     for is_chain in [false, true] {
-        let mut world = World::for_workflows(1);
+        let mut world = World::with_worker(1);
         let mut trigger = on_push.clone();
         if is_chain {
             world.create(2, &Definition { trigger, ..definition() }, None);
@@ -404,7 +399,6 @@ fn a_clean_up_needs_only_the_parameters_that_it_uses() {
 
 fn metered(steps: Vec<Step>) -> World {
     let mut world = World::with_worker(2_000);
-    world.scheduler(Request::AdoptFormat { version: crate::codec::VERSION, since: Since }).expect("adopted");
     world.create(1, &Definition { overlap: Overlap::Allow, ..workflow(steps) }, None);
     world
 }

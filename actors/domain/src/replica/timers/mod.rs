@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::Replica;
 use super::accounts::Tally;
-use super::backlog::BACKLOG_SINCE;
 use super::memory_limits::OVERDRAWN_OPEN_MAX;
+use crate::capability::Capability;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::JOBS_PER_TASK_MAX;
@@ -141,7 +141,7 @@ impl Replica {
         } else if self.security.is_disabled(task.tenant, &task.owner) {
             Some("the task's owner is disabled")
         } else if self.timers.open_count(task) >= OPEN_PER_TASK_MAX
-            && (self.format < BACKLOG_SINCE
+            && (!self.supports(Capability::Backlogs)
                 || task.rules.is_workflow()
                 || self.open_count(task) >= JOBS_PER_TASK_MAX)
         {

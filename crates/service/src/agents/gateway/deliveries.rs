@@ -7,13 +7,13 @@ use std::sync::Arc;
 use escapement_actors::dispatcher::{order_of, outcome_of};
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
+use escapement_domain::capability::Capability;
 use escapement_domain::command::AttemptOutcome;
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use escapement_domain::replica::Replica;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::test_history::{FORMAT, RESULTS_PATH};
+use escapement_domain::test_history::RESULTS_PATH;
 use escapement_executor::{AttemptFiles, FileContent, end_of};
 use escapement_formats::json::{ValidationError, shown};
 use tokio::sync::OwnedMutexGuard;
@@ -109,9 +109,10 @@ impl<'a> AgentService<'a> {
         execution: ExecutionId,
         token: u64,
     ) -> Result<Option<Delivery>, ServiceError> {
-        if self.deps.machine.read(Replica::format) < FORMAT {
+        if !self.deps.machine.supports(Capability::TestHistory) {
             return Err(invalid(format!(
-                "files need format {FORMAT}: upgrade every node, and check storage.format"
+                "files need format {}: upgrade every node, and check storage.format",
+                Capability::TestHistory.since()
             )));
         }
         let dependencies = self.gateway.dependencies()?;

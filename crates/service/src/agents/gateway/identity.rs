@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::{
-    AgentId, AgentRejection, AgentReport, AgentRequest, FORMAT, Labels, node_host,
-};
+use escapement_domain::agent::{AgentId, AgentRejection, AgentReport, AgentRequest, Labels, node_host};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
@@ -195,7 +194,7 @@ impl<'a> AgentService<'a> {
     pub async fn put_node(self, labels: Arc<Labels>, report: AgentReport) -> Result<(), ServiceError> {
         let node = self.gateway.dependencies()?.node;
         check_report(&report)?;
-        self.require_format(FORMAT, "hosts").await?;
+        self.require(Capability::Agents, "hosts").await?;
         self.commit_request(AgentRequest::PutNode { node, labels, report }).await?;
         if self.is_host(node) { Ok(()) } else { Err(unknown_agent()) }
     }

@@ -6,7 +6,8 @@ use escapement_domain::agent::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequ
 use escapement_domain::agent::protocol::{
     EncodedOrder, LoanAssignment, LoanReport, LoanTerms, MESSAGE_BYTES_MAX, Order,
 };
-use escapement_domain::agent::{AgentId, AgentRequest, instance};
+use escapement_domain::agent::{AgentId, AgentRequest};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
@@ -79,7 +80,7 @@ impl<'a> LoanExchange<'a> {
         for report in self.reports.values_mut() {
             let Some(task) = replica.task(self.agent.0, report.task) else { continue };
             let (loan, mut outcomes) = (report.loan, std::mem::take(&mut report.outcomes));
-            let can_recall = replica.format() >= instance::FORMAT;
+            let can_recall = replica.supports(Capability::AgentInstances);
             let due = outcomes.partition_point(|outcome| outcome.at <= now.plus(CLOCK_ERROR_MAX));
             if due == 0 && !outcomes.is_empty() && can_recall && !self.rewinds {
                 changes.extend(take_back_early(replica, task, report).map(|change| (task.id, change)));

@@ -6,10 +6,9 @@ use std::time::Duration;
 use escapement_actors::machine::Machine;
 use escapement_actors::output::CapturedOutput;
 use escapement_domain::agent::AgentRequest;
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
-use escapement_domain::execution::progress::OUTPUT_PROGRESS_FORMAT;
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
 
 use super::Gateway;
 use super::batches::BatchPart;
@@ -21,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn record(gateway: Arc<Gateway>, machine: Arc<Machine>, output: Arc<CapturedOutput>) {
     loop {
         let reports = output.take_progress().await;
-        if machine.read(Replica::format) >= OUTPUT_PROGRESS_FORMAT {
+        if machine.supports(Capability::OutputProgress) {
             for reports in reports.chunks(RESULTS_PER_COMMAND_MAX) {
                 let requests = vec![AgentRequest::Progress(reports.to_vec(), Since)];
                 if let Err(error) =

@@ -13,6 +13,7 @@ use escapement_domain::agent::protocol::{
     MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
@@ -169,8 +170,7 @@ impl<'a> AgentService<'a> {
             ))
         });
         let reports: Vec<_> = reports.collect();
-        let is_recorded = !reports.is_empty()
-            && self.deps.machine.read(Replica::format) >= progress::OUTPUT_PROGRESS_FORMAT;
+        let is_recorded = !reports.is_empty() && self.deps.machine.supports(Capability::OutputProgress);
         is_recorded.then_some(AgentRequest::Progress(reports, codec::Since))
     }
 

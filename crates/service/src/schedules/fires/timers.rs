@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use escapement_actors::projection::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
+use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timer::FORMAT;
 use parking_lot::Mutex;
 
 use super::refused;
@@ -33,7 +33,7 @@ impl ScheduleService<'_> {
             let only = only.and_then(|task| replica.task(tenant, task));
             let never_had_any = only.is_some_and(|task| task.version == 1 && !task.rules.has_timers);
             let head = replica.tenants().get(tenant.0 as usize)?.head.sequence;
-            (replica.format() >= FORMAT && !never_had_any).then_some(head)
+            (replica.supports(Capability::Timers) && !never_had_any).then_some(head)
         });
         let Some(head) = head else { return Ok(ReconciledTimers::default()) };
         let models = &self.deps.read_models;

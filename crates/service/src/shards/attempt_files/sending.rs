@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
+use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::execution::artifact::Artifact;
@@ -20,7 +21,6 @@ use crate::error::ServiceError;
 use crate::read_models::OutputPage;
 use crate::shards::link::{LinkError, LinkRequest};
 use crate::shards::mover::Mover;
-use crate::shards::moves::STALLS_SINCE;
 
 /// The size at which a batch is sent.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -192,7 +192,7 @@ impl<'a> FileSender<'a> {
     fn waits_for_files_of(&self, run: ExecutionId) -> bool {
         let tenant = self.mover.tenant;
         self.mover.service.deps.machine.read(|replica| {
-            replica.format() >= STALLS_SINCE
+            replica.supports(Capability::MoveStalls)
                 && replica.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
                 && replica.frozen(tenant).map_or(replica, |frozen| frozen).execution(run).is_some()
         })

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::moves::ended_without_worker;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
@@ -13,7 +14,6 @@ use crate::limits::APPROVAL_COMMENT_BYTES_MAX;
 use crate::record::Hash;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
-use crate::replica::security::KEY_CREATORS_SINCE;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
 use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
@@ -38,7 +38,7 @@ impl Replica {
     pub fn is_requester(&self, tenant: TenantId, requesters: &[Arc<str>], subject: &Arc<str>) -> bool {
         let person = |subject| self.security.person_behind(tenant, subject);
         requesters.contains(subject)
-            || self.format >= KEY_CREATORS_SINCE
+            || self.supports(Capability::KeyCreators)
                 && requesters.iter().any(|one| person(one) == person(subject))
     }
 

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ended_without_worker;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
@@ -18,7 +19,6 @@ use crate::planted::{self, Bug};
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::placement::{ConcurrencyLimit, Demand, Resource};
-use crate::workflow::NUMBERS_FORMAT;
 
 /// Bounds the search. A longer chain of waits hides a cycle only until the chain has become shorter.
 const ROUNDS_MAX: usize = 64;
@@ -79,7 +79,7 @@ impl Replica {
 
     fn runs_by_tenant(&self) -> BTreeMap<TenantId, Vec<ExecutionId>> {
         let mut runs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        if self.format >= NUMBERS_FORMAT && !planted::has(Bug::UndetectedDeadlock) {
+        if self.supports(Capability::RunNumbers) && !planted::has(Bug::UndetectedDeadlock) {
             self.workflows.runs.iter().for_each(|(id, run)| runs.entry(run.tenant).or_default().push(*id));
         }
         runs

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::run::HostItem;
-use crate::agent::instance;
+use crate::capability::Capability;
 use crate::event::{Event, ReleaseCause};
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::ExecutionId;
@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
     fn overlap_of_run(&self, task: &Task) -> Option<Overlap> {
         let applies = task.rules.is_workflow()
             && task.rules.overlap != Overlap::Allow
-            && self.replica.format >= instance::FORMAT
+            && self.replica.supports(Capability::AgentInstances)
             && (1..OPEN_EXECUTIONS_PER_TASK_MAX).contains(&task.activity.open.len())
             && !planted::has(Bug::HostBlocksOthers);
         // Runs that were held as a whole are released only when the task is idle.
@@ -99,7 +99,7 @@ impl ApplyContext<'_> {
 
     /// The executions of other runs on a host, if the policy applies to this run's. Retries, timers and calls are exempt.
     pub(super) fn rivals_on_host(&self, whole: &Execution, plan: &Plan, host: &str) -> Vec<&Arc<Execution>> {
-        let applies = self.replica.format >= instance::FORMAT
+        let applies = self.replica.supports(Capability::AgentInstances)
             && whole.rules.overlap != Overlap::Allow
             && whole.attempts == 1
             && !matches!(
@@ -112,7 +112,9 @@ impl ApplyContext<'_> {
 
     /// Releases the next execution on the host of one that has ended.
     pub(in crate::replica) fn release_on_host(&mut self, ended: &Execution) {
-        let Some(host) = ended.host().filter(|_| self.replica.format >= instance::FORMAT) else { return };
+        let Some(host) = ended.host().filter(|_| self.replica.supports(Capability::AgentInstances)) else {
+            return;
+        };
         let open = self.open_on_host(ended, host);
         if let Some(next) = open.first().filter(|_| open.iter().all(|it| it.stage == Stage::Held)) {
             let cause = ReleaseCause::Ended { earlier: ended.id };

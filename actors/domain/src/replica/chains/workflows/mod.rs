@@ -24,7 +24,7 @@ use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
-use crate::agent::instance;
+use crate::capability::Capability;
 use crate::event::{Event, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::identifier::{ExecutionId, TenantId};
@@ -34,7 +34,7 @@ use crate::replica::accounts::Tally;
 use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
 use crate::task::sealed::Sealed;
-use crate::workflow::{NUMBERS_FORMAT, Plan, WorkflowEvent};
+use crate::workflow::{Plan, WorkflowEvent};
 
 /// The open runs of workflows.
 #[derive(Clone, Debug, Default)]
@@ -140,7 +140,9 @@ impl Workflows {
 /// Whether an attempt of an execution may have started. One that was withdrawn from its host has not.
 fn has_begun(open: &Execution, format: u8) -> bool {
     open.attempts > 0
-        && (format < instance::FORMAT || open.grant().is_some() || open.failures + open.losses > 0)
+        && (!Capability::AgentInstances.is_in(format)
+            || open.grant().is_some()
+            || open.failures + open.losses > 0)
 }
 
 impl Replica {
@@ -171,7 +173,7 @@ impl Replica {
         let (step, executions, format) = (usize::from(step), &self.executions, self.format);
         self.workflows.change(run, |run| {
             let was_stopped = run.has_reached_failure_limit(step);
-            if status.is_failure() && format >= NUMBERS_FORMAT {
+            if status.is_failure() && Capability::RunNumbers.is_in(format) {
                 run.note_failure(step, open, &calls::error_in(event));
             }
             run.ended(step, item, open.id, status, result_in(event));

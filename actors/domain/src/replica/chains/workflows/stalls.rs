@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use crate::agent::{agent_id, instance};
+use crate::agent::agent_id;
+use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, GiveUpCause, RequeueCause};
 use crate::execution::state::{Execution, Occurrence, Stage};
@@ -34,7 +35,7 @@ impl Replica {
         let Some(whole) = self.executions.get(&run) else { return false };
         let Some(task) = self.task(whole.tenant, whole.task) else { return false };
         let mut runs = task.activity.open.iter().filter_map(|id| self.executions.get(id));
-        self.format >= instance::FORMAT
+        self.supports(Capability::AgentInstances)
             && task.rules.overlap != Overlap::Allow
             && !matches!(whole.occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. })
             && self.is_stalled(run, now)

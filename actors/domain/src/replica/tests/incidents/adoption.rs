@@ -27,8 +27,7 @@ fn with_streaks(streaks: &[(u128, bool, u8)]) -> Fixture {
 }
 
 fn upgrade(fixture: &mut Fixture, policy: Policy) {
-    let adopt = Request::AdoptFormat { version: codec::VERSION, since: Since };
-    assert_eq!(fixture.world.scheduler(adopt), Ok(Accepted::Done));
+    fixture.world.adopt(codec::VERSION);
     fixture.submit(IncidentRequest::Configure(Policy { version: 1, ..policy }));
 }
 

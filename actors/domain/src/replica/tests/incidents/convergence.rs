@@ -197,15 +197,17 @@ impl Scenario {
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 200,
-        rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
 
     #[test]
-    fn every_destination_converges_on_the_open_incidents(operations in operations(), resends: bool) {
+    fn every_destination_converges_on_the_open_incidents(
+        format in current_formats(), operations in operations(), resends: bool,
+    ) {
+        let policy = Policy { remind_every: Span::minutes(10), ..policy(&DESTINATIONS) };
         let mut scenario = Scenario {
-            fixture: Fixture::new(Policy { remind_every: Span::minutes(10), ..policy(&DESTINATIONS) }),
+            fixture: in_format(format, || Fixture::new(policy)),
             failing: BTreeSet::new(),
             receivers: BTreeMap::new(),
             contents: BTreeMap::new(),

@@ -1,0 +1,149 @@
+//! What each [format version](crate::codec) added: the one table that code consults instead of comparing versions.
+
+macro_rules! capabilities {
+    ($($(#[$description:meta])* $name:ident = $format:literal,)*) => {
+        /// A feature or a rule that applies from a format version on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Capability {
+            $($(#[$description])* $name,)*
+        }
+
+        impl Capability {
+            /// The first format version that has it.
+            #[must_use]
+            pub const fn since(self) -> u8 {
+                match self {
+                    $(Self::$name => $format,)*
+                }
+            }
+        }
+
+        const _: () = { $(assert!($format <= crate::codec::VERSION);)* };
+    };
+}
+
+capabilities! {
+    /// Logged time can go back when a clock that ran ahead is corrected.
+    ClockCorrections = 10,
+    /// The state tracks resumptions, skipped instants, the start of a retry wait, and advances of the window.
+    HistoryFields = 10,
+    /// Secrets, API keys, notifications and pings.
+    Secrets = 11,
+    /// Legal holds.
+    LegalHolds = 12,
+    /// Pauses with an end or a reason, and a task's `notify` list.
+    PauseTerms = 12,
+    /// Executions record who requested them.
+    Requesters = 13,
+    /// The log records activities.
+    Activities = 13,
+    /// Users can be disabled.
+    DisabledUsers = 13,
+    /// API keys that are limited to queues, labels or calls.
+    KeyLimits = 13,
+    /// Revoked tokens.
+    RevokedTokens = 13,
+    /// Tenants can be deleted.
+    TenantDeletion = 13,
+    /// Alert rules.
+    AlertRules = 13,
+    /// Quotas.
+    Quotas = 13,
+    /// Data is encrypted at rest.
+    Encryption = 13,
+    /// Changes of several tasks in one command.
+    TaskBatches = 14,
+    /// A disabled owner also stops manual starts and open executions, and not only occurrences.
+    OwnerEnforcement = 15,
+    /// Authors of tasks, and scopes of secrets.
+    Authorship = 15,
+    /// Lost attempts are counted.
+    CountedLosses = 16,
+    /// A known worker that joins again changes its slots and what it can run.
+    WorkerReconfiguration = 16,
+    /// The bound on the length of a node's lease can be changed.
+    LeaseBound = 16,
+    /// The log records repairs.
+    RepairActivities = 16,
+    /// Secrets can be encrypted again under another key.
+    KeyRotation = 16,
+    /// Incidents.
+    Incidents = 17,
+    /// Monitors.
+    Monitors = 17,
+    /// An alert is resolved with its own reason, and when its rule ends.
+    AlertSettlement = 17,
+    /// `QueueUnattended` means that work waits with no worker.
+    UnattendedQueues = 17,
+    /// Alert rules on `disk_full_in`.
+    DiskForecast = 17,
+    /// Undelivered messages are resent automatically, and can be discarded.
+    MessageCatchUp = 18,
+    /// A task's deadline counts from the expected ping, and a manual start expects one.
+    ExpectedPings = 18,
+    /// `rrule` triggers.
+    RecurrenceRules = 18,
+    /// Hooks.
+    Hooks = 19,
+    /// Workflows and parameters.
+    Workflows = 19,
+    /// Runs know their origin, and a retry knows why a step was skipped.
+    RunOrigins = 19,
+    /// Agents and hosts.
+    Agents = 20,
+    /// External workers deliver output.
+    WorkerOutput = 21,
+    /// Timers.
+    Timers = 21,
+    /// Shards, and commands large enough to move a tenant.
+    Shards = 22,
+    /// The cluster tracks the instances of an agent, and treats the hosts of a run independently.
+    AgentInstances = 23,
+    /// Join tokens decide about names.
+    JoinTokenNames = 23,
+    /// Earlier values are recorded.
+    ChangeHistory = 23,
+    /// Artifacts can be symbolic links.
+    ArtifactLinks = 23,
+    /// Nodes record the progress that programs report in their output.
+    OutputProgress = 23,
+    /// Grants.
+    Grants = 23,
+    /// Tasks have a backlog, and a manual start beyond the limit is rejected, not skipped.
+    Backlogs = 23,
+    /// Work is metered, and steps count against quotas.
+    Metering = 23,
+    /// Fencing tokens have an offset.
+    TokenOffset = 23,
+    /// Moves, backfills and joins remember who caused them.
+    DeferredRequesters = 23,
+    /// An API key counts as its creator in approvals.
+    KeyCreators = 23,
+    /// The reasons of waits are recorded.
+    WaitNotes = 23,
+    /// Test results are recorded, and workers and targets deliver files.
+    TestHistory = 23,
+    /// Runs have numbers, the error of a failed run names its cause, and deadlocks of runs are detected.
+    RunNumbers = 23,
+    /// The log records reads of output and artifacts.
+    ReadActivities = 23,
+    /// A move waits for the artifacts that open runs need.
+    MoveStalls = 23,
+    /// Completions can share a command.
+    SharedCompletions = 23,
+    /// Memory limits, and the compact deduplication window.
+    MemoryLimits = 24,
+    /// Snapshots have bounded parts, and repeat neither definitions nor parameters.
+    BoundedSnapshots = 24,
+    /// Event blocks are stored as differences.
+    CompactBlocks = 24,
+}
+
+impl Capability {
+    /// Whether a format version has it.
+    #[must_use]
+    pub const fn is_in(self, format: u8) -> bool {
+        format >= self.since()
+    }
+}
