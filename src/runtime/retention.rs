@@ -122,33 +122,23 @@ impl Retention {
     ) -> Result<Pruned, String> {
         let now = clock.now();
         let own = own_retentions(machine).await;
-        let of_tasks = prune_tasks(&own, machine, projections, now).await?;
-        let pruned = self.prune(machine, projections, now, &own).await?;
+        let of_tasks = prune_tasks(&own, projections, now).await?;
+        let pruned = self.prune(projections, now, &own).await?;
         Ok(Pruned { executions: pruned.executions + of_tasks, ..pruned })
     }
 
     /// Prunes what has expired at `now`, except the executions of the tasks in `own`.
     async fn prune(
         self,
-        machine: &Machine,
         projections: &Projections,
         now: Timestamp,
         own: &BTreeMap<(TenantId, TaskId), Span>,
     ) -> Result<Pruned, String> {
         let mut all = Pruned::default();
         loop {
-            // Read for each batch, so that a hold also stops a run that has begun.
-            let (holds, moving) = machine.read(|state| (state.legal_holds().clone(), moving_chains(state)));
-            let output = if machine.read(may_prune_output) {
-                span(self.output)
-            } else {
-                Span(i64::MAX.unsigned_abs())
-            };
             let pruned = projections
-                .prune(now, (span(self.executions), output), PRUNE_BATCH_SIZE, |tenant, task| {
-                    holds.covers_task(tenant, task)
-                        || moving.contains(&tenant)
-                        || own.contains_key(&(tenant, task))
+                .prune(now, (span(self.executions), span(self.output)), PRUNE_BATCH_SIZE, |tenant, task| {
+                    own.contains_key(&(tenant, task))
                 })
                 .map_err(|error| error.to_string())?;
             all.executions += pruned.executions;
@@ -192,18 +182,15 @@ async fn own_retentions(machine: &Machine) -> BTreeMap<(TenantId, TaskId), Span>
 
 async fn prune_tasks(
     own: &BTreeMap<(TenantId, TaskId), Span>,
-    machine: &Machine,
     projections: &Projections,
     now: Timestamp,
 ) -> Result<usize, String> {
     let mut removed = 0;
     for (&(tenant, task), keep) in own {
-        if !machine.read(|state| state.legal_holds().covers_task(tenant, task) || state.is_moving(tenant)) {
-            removed += projections
-                .prune_task(tenant, task, now.minus(*keep))
-                .await
-                .map_err(|error| error.to_string())?;
-        }
+        removed += projections
+            .prune_task(tenant, task, now.minus(*keep))
+            .await
+            .map_err(|error| error.to_string())?;
         tokio::task::consume_budget().await;
     }
     Ok(removed)
@@ -215,8 +202,7 @@ async fn prune_tasks_periodically(machine: &Machine, projections: &Projections) 
         tokio::time::sleep((took * TASKS_INTERVAL_FACTOR).clamp(TASKS_INTERVAL_MIN, PRUNE_INTERVAL_MAX))
             .await;
         let began = SystemClock.monotonic();
-        if let Err(error) =
-            prune_tasks(&own_retentions(machine).await, machine, projections, SystemClock.now()).await
+        if let Err(error) = prune_tasks(&own_retentions(machine).await, projections, SystemClock.now()).await
         {
             tracing::warn!(%error, "cannot prune the executions of tasks with keep_executions");
         }
@@ -329,7 +315,7 @@ impl EventRetention {
         // Events first, so that nothing is deleted while the archive is unavailable.
         self.prune_events(&|_| Some(cutoff)).await?;
         let nothing = Retention { executions: Duration::ZERO, output: Duration::ZERO };
-        let pruned = nothing.prune(&self.machine, &self.projections, cutoff, &BTreeMap::new()).await?;
+        let pruned = nothing.prune(&self.projections, cutoff, &BTreeMap::new()).await?;
         if pruned != Pruned::default() {
             tracing::info!(before = %cutoff, pruned.executions, "pruned history beyond execution.keep_history_bytes");
         }

@@ -126,14 +126,17 @@ impl EventLog {
         Ok(true)
     }
 
-    /// Prunes the files that a new compaction snapshot covers. Returns `false` while the log is held.
-    pub(crate) fn prune(&self, base: StoredBase) -> Result<bool, Failure> {
+    /// Prunes the files that a new compaction snapshot covers. Returns `false` while the log is held, or unless
+    /// `is_allowed`. No hold is granted between that check and the removal.
+    pub(crate) fn prune(&self, base: StoredBase, is_allowed: impl FnOnce() -> bool) -> Result<bool, Failure> {
         // New holds wait until this is done.
         let holds = self.holds.lock();
         let begins: Vec<_> = (0..).map(TenantId).zip(base.header().chains.iter().map(|c| c.begin)).collect();
         // Do this even while the log is held: the old snapshot's file is already gone.
         *self.base.write() = Some(Arc::new(base));
-        let Some(segments) = self.segments().filter(|_| *holds == 0) else { return Ok(false) };
+        let Some(segments) = self.segments().filter(|_| *holds == 0 && is_allowed()) else {
+            return Ok(false);
+        };
         for (tenant, begin) in begins {
             // New readers start after the pruned records.
             if let Some(chain) = self.chains.write().by_tenant.get_mut(&tenant)

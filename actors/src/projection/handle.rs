@@ -408,8 +408,8 @@ impl Projections {
     }
 
     /// Removes executions that ended more than `keep` before `now`, and output older than `keep_output`, up
-    /// to about `limit` of each. Executions of `held` tasks and the event log are kept. Repeat until nothing
-    /// is removed.
+    /// to about `limit` of each. Executions of `held` tasks and the event log are kept. So is whatever
+    /// a legal hold or a move needs. Repeat until nothing is removed.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
@@ -428,6 +428,13 @@ impl Projections {
             }
             executions += self.prune_tenant(tenant, cutoff, limit - executions, |task| held(tenant, task))?;
         }
+
+        // Many attempts share one output file, so any legal hold or move keeps all output.
+        let is_output_needed = self.0.machine.read(|state| {
+            let mut tenants = (0..).map(TenantId).take(state.tenants().len());
+            !state.legal_holds().is_empty() || tenants.any(|tenant| state.is_moving(tenant))
+        });
+        let keep_output = if is_output_needed { Span(i64::MAX.unsigned_abs()) } else { keep_output };
         let output = self.0.output.prune(now.minus(keep_output), limit).map_err(Failure::Files)?;
         Ok(Pruned { executions, output })
     }
@@ -444,6 +451,14 @@ impl Projections {
         let to = keys::execution(tenant, first_at(cutoff));
         let mut removed = 0;
         while removed < limit {
+            // Read for each batch, so that a legal hold or a move also stops a scan that has begun.
+            let legal_holds = core.machine.read(|state| {
+                let tasks = state.legal_holds().of(tenant).map(|(_, placed)| placed.hold.task);
+                tasks.collect::<Option<Vec<TaskId>>>().filter(|_| !state.is_moving(tenant))
+            });
+            let Some(held_tasks) = legal_holds else { break };
+            let held = |task| held(task) || held_tasks.contains(&task);
+
             // Hold the lock, so that none of these is reopened while it is removed.
             let memory = core.models.read();
             let pairs = core.storage.scan(Tree::Executions, &from, &to, PRUNE_BATCH, false)?;

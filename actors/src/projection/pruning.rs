@@ -1,5 +1,7 @@
 //! Retention of old events: they are archived if there is an archive, and otherwise replaced by a compaction
 //! snapshot.
+//!
+//! Invariant: no removal of a tenant's files begins after this node has applied a legal hold or the start of a move.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -64,7 +66,7 @@ impl Projections {
 
     /// Prunes whole files of events older than each tenant's cutoff. Nothing is pruned while the history is
     /// incomplete, while the log is [held](crate::event_log::EventLog::hold), or if it would free less space
-    /// than the compaction snapshot needs.
+    /// than the compaction snapshot needs. A tenant that is under a legal hold or being moved keeps its events.
     ///
     /// Executions that ended before the cutoff may disappear with their events, unless their task has its own
     /// `keep_executions`.
@@ -98,6 +100,7 @@ impl Projections {
     ) -> Result<PrunedEvents, Failure> {
         let mut all = PrunedEvents::default();
         loop {
+            before.retain(|tenant, _| may_prune(self.core(), *tenant));
             let cutoffs = before.clone();
             let Round { old, is_last } = self.behind(move |core| prepare_round(core, &cutoffs)).await?;
             if old.is_empty() {
@@ -111,10 +114,6 @@ impl Projections {
             if is_last || pruned == PrunedEvents::default() {
                 return Ok(all);
             }
-            // A legal hold or a move may have begun during the round.
-            self.core().machine.read(|state| {
-                before.retain(|tenant, _| !state.legal_holds().has_any(*tenant) && !state.is_moving(*tenant));
-            });
         }
     }
 
@@ -124,6 +123,11 @@ impl Projections {
     ) -> Result<T, Failure> {
         blocking(self.core(), |core| Ok(work(core))).await.map_err(Failure::Files)?
     }
+}
+
+/// A task's events are stored among its tenant's, so a legal hold on it keeps them all.
+fn may_prune(core: &Core, tenant: TenantId) -> bool {
+    core.machine.read(|state| !state.legal_holds().has_any(tenant) && !state.is_moving(tenant))
 }
 
 /// The files that are pruned together.
@@ -231,12 +235,18 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
     if log.base().is_some_and(|known| bytes < known.bytes()) {
         return Ok(prune_events);
     }
+
+    // A legal hold or a move may begin while the compaction snapshot is built, and while it is written.
+    let is_allowed = || old.keys().all(|tenant| may_prune(core, *tenant));
     let base = Base::through(log, through)?;
+    if !is_allowed() {
+        return Ok(prune_events);
+    }
     let begin = |tenant: TenantId| old.get(&tenant).map_or_else(|| log.begin(tenant), |old| old.last);
     let begins: BTreeMap<TenantId, ChainHead> =
         log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();
     let base = base.store(core.files.clone(), &begins).map_err(Failure::Files)?;
-    if log.prune(base)? {
+    if log.prune(base, is_allowed)? {
         core.files.sync().map_err(Failure::Files)?;
         prune_events.removed = bytes;
     }

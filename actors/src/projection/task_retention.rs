@@ -15,7 +15,8 @@ use crate::ports::Tree;
 const PRUNE_BATCH: usize = 256;
 
 impl Projections {
-    /// Removes a task's executions that ended before `cutoff`, with their steps, and returns their number.
+    /// Removes a task's executions that ended before `cutoff`, with their steps, and returns their number. Stops
+    /// at a legal hold or a move.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
@@ -34,6 +35,12 @@ impl Projections {
                 let pairs = self.core().storage.scan(Tree::TaskExecutions, &from, &to, PRUNE_BATCH, false)?;
                 let Some((last, _)) = pairs.last() else { break };
                 from = [last, &[0][..]].concat();
+                let machine = &self.core().machine;
+                if machine
+                    .read(|state| state.legal_holds().covers_task(tenant, task) || state.is_moving(tenant))
+                {
+                    return Ok(removed);
+                }
                 removed += self.remove_ended(tenant, ids_in(&pairs), cutoff)?;
                 tokio::task::yield_now().await;
             }

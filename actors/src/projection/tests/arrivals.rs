@@ -182,7 +182,9 @@ fn a_log_with_an_arrival_is_pruned() {
     let begin = ChainHead { sequence: 7, ..only_prepared.head(TenantId(1)) };
     step(&mut only_prepared, ShardStep::Prepare { from: None, begin, format: codec::VERSION });
     fires(&mut only_prepared, 1_600);
-    for world in [arrived(1_600, PRUNED).0, only_prepared] {
+    let (mut moved, _) = arrived(1_600, PRUNED);
+    step(&mut moved, ShardStep::Finish);
+    for world in [moved, only_prepared] {
         local(async {
             let (projections, storage) = written(&world).await;
             let before = BTreeMap::from([TenantId(1), ARRIVED].map(|tenant| (tenant, Timestamp(world.now))));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
 use escapement_domain::identifier::TenantId;
 use futures::future::BoxFuture;
@@ -47,6 +48,7 @@ impl Cipher for Masking {
 #[derive(Clone, Default)]
 struct State {
     free_bytes: Option<u64>,
+    after_next_step: Option<Arc<dyn Fn() + Send + Sync>>,
     contents: Contents,
     steps: Vec<FileOperation>,
 }
@@ -112,7 +114,7 @@ impl FakeFiles {
                 step => step.apply(&mut contents),
             }
         }
-        Self(Mutex::new(State { contents, steps: Vec::new(), free_bytes: None }), self.1)
+        Self(Mutex::new(State { contents, ..State::default() }), self.1)
     }
 
     /// Modifies files without recording an operation.
@@ -124,11 +126,18 @@ impl FakeFiles {
         let mut state = self.0.lock();
         step.apply(&mut state.contents);
         state.steps.push(step);
+        if let Some(action) = state.after_next_step.take() {
+            action();
+        }
         Ok(())
     }
 }
 
 impl FakeFiles {
+    pub(super) fn after_next_step(&self, action: impl Fn() + Send + Sync + 'static) {
+        self.0.lock().after_next_step = Some(Arc::new(action));
+    }
+
     pub(super) fn set_free_bytes(&self, bytes: u64) {
         self.0.lock().free_bytes = Some(bytes);
     }

@@ -11,6 +11,7 @@ mod listing;
 mod output;
 mod parameters;
 mod pruning;
+mod pruning_races;
 mod replaying;
 mod rollups;
 mod tampering;

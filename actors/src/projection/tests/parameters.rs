@@ -150,9 +150,14 @@ fn check_repair(is_first_file_lost: bool) {
         projections.stop().await.expect("written");
         let projections = open(&world, &storage);
         projections.wait_complete().await.expect("folded");
+        let mut lost = 0;
         if is_first_file_lost {
             let first = projections.log().extents(ACME).remove(0);
             crate::ports::Files::remove(&*storage.files(), &first.file).expect("removed");
+            // The file ends with a block, not with a round. Only the jobs of the first round have finished.
+            let records = world.records().into_iter().filter(|it| it.header.tenant == ACME);
+            let in_file = records.take_while(|it| it.header.sequence <= first.last);
+            lost = in_file.filter(|it| it.event.name() == "TaskScheduled").count().clamp(1, 40);
         }
 
         let history = super::pruning::Peer(crate::event_log::EventLog::open(peers.files()).expect("opens"));
@@ -161,7 +166,7 @@ fn check_repair(is_first_file_lost: bool) {
         projections.stop().await.expect("written");
 
         let projections = open(&world, &storage);
-        let (lost, whole) = jobs.split_at(if is_first_file_lost { 40 } else { 0 });
+        let (lost, whole) = jobs.split_at(lost);
         assert_readable(&projections, whole);
         for (id, _) in lost {
             assert!(projections.execution(ACME, *id).expect("readable").expect("kept").lacks_parameters());

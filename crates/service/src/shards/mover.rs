@@ -310,6 +310,8 @@ impl Mover<'_> {
     async fn prepare(self, number: TenantId) -> Result<(), LinkError> {
         self.service.await_folded(self.service.deps.machine.applied()).await?;
         let from = Some(self.service.deps.name.clone());
+        // Waits for a removal of files that began before the move. No later one touches this tenant.
+        drop(self.service.deps.read_models.hold());
         let begin = self.service.deps.read_models.begin(number);
         self.service.check_pruned_history(self.tenant, number).await?;
         self.send(ShardStep::Prepare { from, begin, format: self.read(Replica::format) }).await.map(drop)
