@@ -98,6 +98,7 @@ const KEYS: [(&str, &[&str]); 13] = [
             "reserve_bytes",
             "keep_events",
             "keep_events_of",
+            "event_file_bytes",
             "archive",
             "scrub",
             "scrub_interval",

@@ -258,6 +258,12 @@ impl Config {
         value::Entry::in_variable(key, self.settings.get(key)?).number()
     }
 
+    /// The size at which a file of events is finished, if it is set.
+    pub(crate) fn event_file_bytes(&self) -> Option<u64> {
+        let key = "storage.event_file_bytes";
+        value::Entry::in_variable(key, self.settings.get(key)?).number()
+    }
+
     /// Parses the text of the file at `path` and applies `variables`.
     ///
     /// # Errors

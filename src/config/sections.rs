@@ -418,6 +418,8 @@ fn storage(
     let is_given = section.get("reserve_bytes").is_some();
     let reserve_bytes = is_given.then(|| reader.number("reserve_bytes", 0, 0..=1 << 50));
     let format = reader.number("format", VERSION.into(), OLDEST.into()..=VERSION.into());
+    // Only validated here: `Config::event_file_bytes` returns it.
+    reader.number("event_file_bytes", 0, 64 << 10..=8 << 20);
     StorageConfig {
         cache_bytes,
         reserve_bytes,

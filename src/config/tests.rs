@@ -270,7 +270,7 @@ fn unknown_names_get_the_nearest_known_one() {
     check(
         "[storage]\nzzz = 1",
         &[
-            ":6: storage.zzz: there is no such key; [storage] has cache_bytes, format, reserve_bytes, keep_events, keep_events_of, archive, scrub, scrub_interval, scrub_bytes_per_second, allow_damaged_events, master_key_file, master_key_command",
+            ":6: storage.zzz: there is no such key; [storage] has cache_bytes, format, reserve_bytes, keep_events, keep_events_of, event_file_bytes, archive, scrub, scrub_interval, scrub_bytes_per_second, allow_damaged_events, master_key_file, master_key_command",
         ],
     );
     let text = format!("slots = 1\n{}", with(""));

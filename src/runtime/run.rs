@@ -387,6 +387,7 @@ fn open_stores(
     let archive =
         config.storage.archive.as_ref().map(|archive| archive.below(&format!("node-{}", node_config.id)));
     let files = DiskFiles::below(&node_config.data).encrypted_with(keys).with_quarantine();
+    let files = files.with_event_file_bytes(config.event_file_bytes());
     let files = files.with_archive(archive.as_ref()).map_err(system("cannot use the archive"))?;
     Ok((Arc::new(storage), files))
 }

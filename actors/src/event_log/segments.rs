@@ -21,7 +21,7 @@ use crate::persistence::damage::{DamageList, DamagedFile, DamagedPart, is_damage
 use crate::persistence::frames::{self, FrameHeader};
 use crate::ports::Files;
 
-/// The size at which a segment is finished.
+/// The default size at which a segment is finished.
 const SEGMENT_BYTES: u64 = if cfg!(test) { 16 * 1024 } else { 8 * 1024 * 1024 };
 /// Contents of the marker file for a tenant's erased records.
 const ERASED: &[u8] = b"erased\n";
@@ -401,8 +401,7 @@ impl Segments {
         let encryption = (self.files.cipher(), Some(tenant));
         let mut change = Change { tenant, segment: None, tail: None };
         if let (Some(first), Some(last)) = (growth.full.first(), growth.full.last()) {
-            let open =
-                last_segment.filter(|(_, segment)| !segment.finished && segment.length < SEGMENT_BYTES);
+            let open = last_segment.filter(|(_, segment)| !segment.finished && !self.is_full(segment));
             let (name, at) = open.map_or((first.first, 0), |(first, segment)| (first, segment.length));
             // Packed blocks are smaller, and untouched capacity uses no memory.
             let mut bytes = Vec::with_capacity(growth.full.iter().map(|block| block.bytes.len()).sum());
@@ -437,6 +436,10 @@ impl Segments {
         Ok(change)
     }
 
+    fn is_full(&self, segment: &Segment) -> bool {
+        segment.length >= self.files.event_file_bytes().unwrap_or(SEGMENT_BYTES)
+    }
+
     fn append_to(&self, tenant: TenantId, first: u64, name: &str, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.damage.restore_length(&*self.files, DamagedPart::Events { tenant, first }, name, at)?;
         self.files.append(name, at, bytes)
@@ -457,7 +460,7 @@ impl Segments {
             let unfinished =
                 segment_set.segments.iter_mut().rev().take_while(|(_, segment)| !segment.finished);
             for (first, segment) in unfinished {
-                if segment.length >= SEGMENT_BYTES || Some(*first) != newest {
+                if self.is_full(segment) || Some(*first) != newest {
                     let name = segment_set::finished(tenant, *first, segment.last);
                     self.files.rename(&segment_set::unfinished(tenant, *first), &name)?;
                     segment.finished = true;

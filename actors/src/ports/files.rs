@@ -89,6 +89,10 @@ pub trait Files: Send + Sync + 'static {
     fn has_archive(&self) -> bool {
         false
     }
+    /// The size at which a file of events is finished, unless it is the default.
+    fn event_file_bytes(&self) -> Option<u64> {
+        None
+    }
     /// The free bytes of the disk, if they are known.
     fn free_bytes(&self) -> Option<u64> {
         None

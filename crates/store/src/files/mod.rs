@@ -46,6 +46,7 @@ pub struct DiskFiles {
     archive: Option<Arc<dyn Archive>>,
     keys: Option<DataKeys>,
     has_quarantine: bool,
+    event_file_bytes: Option<u64>,
     unsynced: Mutex<Unsynced>,
     /// Held during a sync, so that a concurrent sync does not return before its data is durable.
     syncing: Mutex<()>,
@@ -64,13 +65,28 @@ impl DiskFiles {
     #[must_use]
     pub fn below(root: &Path) -> Self {
         let (archive, keys, unsynced, syncing, poison) = Default::default();
-        Self { root: root.to_path_buf(), archive, keys, has_quarantine: false, unsynced, syncing, poison }
+        Self {
+            root: root.to_path_buf(),
+            archive,
+            keys,
+            has_quarantine: false,
+            event_file_bytes: None,
+            unsynced,
+            syncing,
+            poison,
+        }
     }
 
     /// The same files for a running node, which quarantines and repairs those that are damaged.
     #[must_use]
     pub fn with_quarantine(self) -> Self {
         Self { has_quarantine: true, ..self }
+    }
+
+    /// The same files, of which those of events are finished at this size if one is given.
+    #[must_use]
+    pub fn with_event_file_bytes(self, event_file_bytes: Option<u64>) -> Self {
+        Self { event_file_bytes, ..self }
     }
 
     /// The same files, encrypted if there are keys.
@@ -160,6 +176,10 @@ fn folder_of(path: &Path) -> &Path {
 impl Files for DiskFiles {
     fn has_archive(&self) -> bool {
         self.archive.is_some()
+    }
+
+    fn event_file_bytes(&self) -> Option<u64> {
+        self.event_file_bytes
     }
 
     fn free_bytes(&self) -> Option<u64> {
