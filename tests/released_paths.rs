@@ -1,9 +1,14 @@
 //! The public Rust API of every release still compiles: this file fails to compile if a released path,
-//! signature, field, variant or trait implementation is removed or changed.
+//! signature, field, variant or trait implementation is removed or changed. Since 0.3.0, it also fails if an
+//! exhaustive type gains a field or a variant, except as `released/growing_types.rs` allows.
 //!
 //! `released/rust_api.py` writes the recordings. Nothing calls their functions, so they are only type-checked.
 
 #![allow(dead_code, reason = "compiling is the test")]
+
+#[macro_use]
+#[path = "released/growing_types.rs"]
+mod growing_types;
 
 /// Accepts only a reference to exactly `T`. A parameter of type `&T` would also accept `&Box<T>`.
 fn is<T: ?Sized>(_: *const T) {}
@@ -35,4 +40,5 @@ mod release_0_3_0 {
     use super::{any, is, output, send_output};
 
     include!("released/0.3.0/rust_api.in");
+    include!("released/0.3.0/rust_shapes.in");
 }

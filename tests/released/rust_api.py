@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Prints the public Rust API as source that stops compiling when a part of it is removed or changed.
+"""Prints the public Rust API as source that stops compiling when a part of it is removed, changed or extended.
 
     rust_api.py [DIRECTORY] > tests/released/RELEASE/rust_api.in
 
 Runs `cargo doc`, unless DIRECTORY holds the rustdoc JSON of the crates (format 57, with hidden items).
-Each line uses one item as a program would. `tests/released_paths.rs` defines the functions that the lines call.
+Each line uses one item as a program would. `tests/released_paths.rs` defines the functions and macros that they call.
 """
 
 import json
@@ -15,7 +15,7 @@ import sys
 import tempfile
 import tomllib
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +48,8 @@ IGNORED_TRAITS = {"Drop", "Freeze", "RefUnwindSafe", "StructuralPartialEq", "Tri
 NOT_SEND = re.compile(r"backup::restore(_shard|_with)?$|demo::fill$|^Node(_\d+)?::start(_with_lease|_after)?$")
 # Lines that cannot compile: one conflicts with a blanket implementation, and one lacks an implied lifetime bound.
 OMITTED = re.compile(r"impl<This> CollectTree for |-> impl From<Option<&'a T>>")
+# It has a further field only if the simulator is part of the build, which the test cannot detect.
+VARYING = "escapement_raft::Options"
 KEYWORD = re.compile(r"^(as|do|for|if|in|match|ref|type|use|where)$")
 INFERRED = re.compile(r"(?<![\w'])_\b")
 
@@ -59,6 +61,10 @@ def split(tagged: Json) -> tuple[str, Json]:
 
 def features(item: Json) -> set[str]:
     return set(re.findall(r'(?<!Not\()NameValue { name: "feature", value: Some\("(\w+)"\)', str(item["attrs"])))
+
+
+def gated(needs: Iterable[str]) -> str:
+    return "".join(f'#[cfg(feature = "{feature}")] ' for feature in sorted(needs))
 
 
 def angled(parts: list[str]) -> str:
@@ -221,7 +227,7 @@ class Recording:
         if OMITTED.search(line):
             return
         if not needs - FEATURES:
-            gates = "".join(f'#[cfg(feature = "{feature}")] ' for feature in sorted(self.needs | needs))
+            gates = gated(self.needs | needs)
             self.lines.append(gates + line.replace("fn #", f"fn f{len(self.lines)}").replace(" -> () ", " "))
 
     def function(self, item: Json, path: str, *owners: Json, extra: tuple[str, ...] = ()) -> None:
@@ -268,18 +274,54 @@ class Recording:
             self.function(item, path, *owners, extra=extra)
         elif kind != "assoc_type":
             parameters, where = self.generics(*owners, extra=extra)
-            # A list such as `ALL` grows with its enum.
-            expected = re.sub(r"; \w+\]$", "; _]", self.type(inner["type"], "'static"))
+            # A length that is a named constant may be private.
+            expected = re.sub(r"; [A-Z]\w*\]$", "; _]", self.type(inner["type"], "'static"))
             self.emit(f"fn #{parameters}(){where} {{ is::<{expected}>(&{path}) }}", features(item))
+
+    def usable_fields(self, shape: Json) -> tuple[list[Json], bool]:
+        """Returns the fields that a program can use, and whether there are no others."""
+        _, inner = split(shape)
+        numbers = inner["fields"] if isinstance(inner, dict) else inner or []
+        usable = [
+            field
+            for field in self.items(numbers)
+            # A program cannot use a field whose type is private.
+            if all(number in self.crate["paths"] for number in re.findall(r"'id': (\d+)", str(field["inner"])))
+        ]
+        return usable, len(usable) == len(numbers) and not (isinstance(inner, dict) and inner["has_stripped_fields"])
+
+    def pattern(self, item: Json) -> str:
+        """Names all fields of a struct or a variant. It has `..` only if programs need that too."""
+        fields, is_complete = self.usable_fields(split(item["inner"])[1]["kind"])
+        # `extended!` recognizes this field only in the first place.
+        fields.sort(key=lambda field: field["name"] != "extension")
+        named = "".join(gated(features(field)) + KEYWORD.sub(r"r#\g<0>", field["name"]) + ": _, " for field in fields)
+        return f"{{ {named}}}" if is_complete and "non_exhaustive" not in item["attrs"] else f"{{ {named}.. }}"
+
+    def exhaustive(self, item: Json, name: str) -> None:
+        """Records that a struct or an enum has no further members."""
+        kind, inner = split(item["inner"])
+        if kind == "enum":
+            variants = self.items(inner["variants"])
+            arms = [f"{gated(features(one))}{name}::{one['name']} {self.pattern(one)}" for one in variants]
+            if "non_exhaustive" in item["attrs"]:
+                arms.append("_")
+            body = f"match x {{ {''.join(arm + ' => {} ' for arm in arms)}}}"
+        elif ".." in (pattern := self.pattern(item)):
+            return
+        else:
+            body = f"let {pattern} = x"
+
+        path = next(path for path, short in self.names.items() if short == name)
+        parameters, where = self.generics(inner)
+        if path != VARYING:
+            self.emit(f"fn #{parameters}(x: &{self.this}){where} {{ exhaustive!({path}, {name}, {body}) }}", set())
 
     def fields(self, owner: Json, shape: Json, path: str, needs: set[str]) -> None:
         kind, inner = split(shape)
-        numbers = inner["fields"] if isinstance(inner, dict) else inner or []
         groups: dict[frozenset[str], list[Json]] = {frozenset(): []}
-        for field in self.items(numbers):
-            # A program cannot use a field whose type is private.
-            if all(number in self.crate["paths"] for number in re.findall(r"'id': (\d+)", str(field["inner"]))):
-                groups.setdefault(frozenset(features(field)), []).append(field)
+        for field in self.usable_fields(shape)[0]:
+            groups.setdefault(frozenset(features(field)), []).append(field)
         parameters, where = self.generics(owner)
         for gate, fields in groups.items():
             bindings = checks = ""
@@ -351,6 +393,8 @@ class Recording:
             self.fields(inner, inner["kind"], name, set())
         for variant in self.items(inner.get("variants", [])):
             self.fields(inner, variant["inner"]["variant"]["kind"], f"{name}::{variant['name']}", features(variant))
+        if kind in ("struct", "enum"):
+            self.exhaustive(item, name)
 
     def implementations(self) -> None:
         """Records the inherent members and the traits of the types of the current crate."""
@@ -386,7 +430,7 @@ class Recording:
         modules: dict[str, list[str]] = defaultdict(list)
         for path, name in sorted((self.names | dict.fromkeys(self.bare, "_")).items()):
             module, _, last = path.rpartition("::")
-            gate = "".join(f'#[cfg(feature = "{feature}")] ' for feature in sorted(gates.get(path, ())))
+            gate = gated(gates.get(path, ()))
             modules[f"{gate}use {module}"].append(last if name == last else f"{last} as {name}")
         return (f"{use}::{{{', '.join(names)}}};" for use, names in modules.items())
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use escapement_service::notifications::EVENTS;
+use escapement_service::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
 const DESCRIPTIONS: [(&str, &str); 51] = [
@@ -119,7 +119,7 @@ fn delegate(definition: &str) -> &str {
     let of_struct = if identifier(definition) == "Instance" { "InstanceFact" } else { "ActivityKind" };
     let path = between(definition, "(", ")").unwrap_or(of_struct);
     let path = path.split(',').next().unwrap_or(path);
-    match path.rsplit("::").next().unwrap_or(path).trim_end_matches('>') {
+    match path.rsplit([':', '<']).next().unwrap_or(path).trim_end_matches('>') {
         // These structs are named by their facts.
         "LoanEvent" => "LoanFact",
         "ShardEvent" => "ShardFact",
@@ -165,7 +165,7 @@ fn every_event_type_is_listed() {
     }
     let mut table = "\n| type | notifiable | description |\n| --- | --- | --- |\n".to_owned();
     for (name, description) in &types {
-        let notifiable = if EVENTS.contains(&name.as_str()) { "yes" } else { "no" };
+        let notifiable = if notifiable_events().any(|event| event == name.as_str()) { "yes" } else { "no" };
         table += &format!("| `{name}` | {notifiable} | {description} |\n");
     }
     super::check("events.md", &table);

@@ -8,7 +8,7 @@ use escapement_responses::notifications::Notification;
 use escapement_security::Permission;
 use escapement_service::hooks::input::MASK;
 use escapement_service::notifications::input::{ESCALATIONS_MAX, notification};
-use escapement_service::notifications::{CLUSTER_EVENTS, EVENTS};
+use escapement_service::notifications::{CLUSTER_EVENTS, notifiable_events};
 use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Credential, Flag, Labels, Lines, Number, Select, Text};
@@ -45,7 +45,7 @@ impl Setting for Notifications {
 
     fn sections(visitor: &Visitor) -> Vec<Section> {
         let sees_cluster = visitor.caller.may(Permission::AuditAllTenants).is_ok();
-        let offered = EVENTS.into_iter().filter(|event| sees_cluster || !CLUSTER_EVENTS.contains(event));
+        let offered = notifiable_events().filter(|event| sees_cluster || !CLUSTER_EVENTS.contains(event));
         let events = Field::new(Checkboxes, "events", "Events to report")
             .choices(offered.map(|event| (event, in_words(event))))
             .hint("If none is ticked, the defaults; for email, Slack and Teams also approvals.");

@@ -11,7 +11,7 @@ use escapement_security::secrets_named;
 use utoipa::ToSchema;
 
 use super::rule::APPROVAL_REQUESTED;
-use super::{Channel, EVENTS, Routing, Rule, is_address};
+use super::{Channel, Routing, Rule, is_address, notifiable_events};
 use crate::limits::gate_input;
 use crate::{NotificationInput, notifications};
 
@@ -167,7 +167,7 @@ fn events(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String
     if elements.is_empty() {
         errors.add(&field.pointer, "expected at least one event type, such as `TaskFailed`");
     }
-    let choices = EVENTS.map(|event| (event, event));
+    let choices: Vec<_> = notifiable_events().map(|event| (event, event)).collect();
     let mut events: Vec<String> =
         elements.iter().filter_map(|element| element.choice(&choices, errors)).map(str::to_owned).collect();
     events.sort_unstable();

@@ -39,7 +39,7 @@ pub use link::ProblemLink;
 pub(crate) use mail::is_address;
 pub use mail::{MailServer, MailServerError};
 pub use message::{IncidentReference, Message, Phase, RenderedReport, Subject};
-pub use rule::{CLUSTER_EVENTS, EVENTS, Rule, TaskScope};
+pub use rule::{CLUSTER_EVENTS, EVENTS, Rule, TaskScope, notifiable_events};
 pub use sending::{DeliveryError, DeliveryFailure, DeliveryWarning, Messenger, NullMessenger, Retry, Sender};
 
 crate::feature::feature_service! {

@@ -31,7 +31,12 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 
 /// Event types that can be notified: every event of a tenant's log that matters to people, and two that are
 /// derived from other events.
-pub const EVENTS: [&str; 87] = [
+pub fn notifiable_events() -> impl Iterator<Item = &'static str> {
+    EVENTS.into_iter().chain(["MemoryHigh", "MemoryRecovered"])
+}
+
+/// The [`notifiable_events`] of release 0.3.0. It cannot grow, because its length is part of its type.
+pub const EVENTS: [&str; 85] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -117,14 +122,12 @@ pub const EVENTS: [&str; 87] = [
     "AgentUnblocked",
     "ShardUnconfirmed",
     "ShardConfirmed",
-    "MemoryHigh",
-    "MemoryRecovered",
 ];
 
 /// Selects the events that a notification reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// The event types, from [`EVENTS`].
+    /// The event types, from [`notifiable_events`].
     pub events: Vec<String>,
     /// The tasks in scope.
     #[serde(default)]
@@ -237,7 +240,7 @@ mod tests {
             include_str!("../../../../actors/domain/src/agent/instance.rs"),
         ]
         .concat();
-        for event in EVENTS.iter().filter(|event| ![RECOVERED, LATE].contains(*event)) {
+        for event in notifiable_events().filter(|event| ![RECOVERED, LATE].contains(event)) {
             assert!(sources.contains(&format!("=> \"{event}\"")), "{event}");
         }
     }
