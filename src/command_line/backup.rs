@@ -19,7 +19,7 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Narrow, Sheet, Table};
-use escapement_client::with_client;
+use escapement_client::with_node;
 use escapement_raft::{DataDirectory, RescuedLog};
 use escapement_security::{DataKeys, Vault};
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ impl BackupCommand {
             Self::Create { file, with_files, source } => {
                 let (manifest, bytes) = match source.directory()? {
                     Some(data) => create_from_directory(data, &source, &file)?,
-                    None => with_client(connection, async |client| create(&client, &file, with_files).await)?,
+                    None => with_node(connection, async |client| create(&client, &file, with_files).await)?,
                 };
                 note(&format!("wrote {} ({bytes} bytes)", file.display()));
                 show(&manifest, json!({ "bytes": bytes }), "", screen)

@@ -6,9 +6,10 @@ use clap::Subcommand;
 use escapement_client::client::Request;
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
+use escapement_client::problem::Subcode;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_client::with_client;
+use escapement_client::with_node;
 use escapement_client::zone::Zone;
 use escapement_responses::cluster::ReloadedConfiguration;
 use escapement_store::key_command::KEY_COMMAND_TIMEOUT;
@@ -48,13 +49,13 @@ impl ConfigCommand {
     pub(super) fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Check { file } => check(&file, screen),
-            Self::Reload => with_client(connection, async |client| {
+            Self::Reload => with_node(connection, async |client| {
                 let request = Request::post(["api", "cluster", "configuration", "reload"]);
                 // The node may have to finish another reload first.
                 let response = client.execute(&request.timeout(KEY_COMMAND_TIMEOUT * 3)).await;
                 let advice = "correct this and reload again; the node keeps its previous configuration";
                 let response = response.map_err(|failure| match failure {
-                    Failure::Refused(problem) if problem.detail.contains("without a configuration file") => {
+                    Failure::Refused(problem) if problem.subcode() == Some(Subcode::NoConfigurationFile) => {
                         Failure::stopped(problem.reason())
                     }
                     other => other.advise_on_conflict(advice),

@@ -39,7 +39,7 @@ use escapement_client::failure::Failure;
 use escapement_client::format::{Converter, Form};
 use escapement_client::screen::{OutputStyle, Screen, note};
 use escapement_client::zone::Zone;
-use escapement_client::{colour, table, terminal, with_client};
+use escapement_client::{colour, table, terminal, with_node};
 
 pub use self::serve::{DevCommand, ServerCommand};
 use crate::zone_data::ZoneSources;
@@ -243,16 +243,14 @@ impl Command {
             Self::Server(command) => command.run(),
             Self::Config(command) => command.run(connection, screen),
             Self::Token(command) => command.run(connection, screen),
-            Self::OfNode(command) => {
-                with_client(connection, async |client| command.run(&client, screen).await)
-            }
+            Self::OfNode(command) => with_node(connection, async |client| command.run(&client, screen).await),
             Self::Cluster(ClusterCommand::OfNode(command)) => {
-                with_client(connection, async |client| command.run(&client, screen).await)
+                with_node(connection, async |client| command.run(&client, screen).await)
             }
             Self::Cluster(ClusterCommand::Certificates(command)) => command.run(screen),
             Self::Agent(AgentCommand::Run(options)) => escapement_agent::run(*options, connection),
             Self::Agent(AgentCommand::Manage(command)) => {
-                with_client(connection, async |client| command.run(&client, screen).await)
+                with_node(connection, async |client| command.run(&client, screen).await)
             }
             Self::Monitor(command) => command.run(connection, screen),
             Self::Import(command) => command.run(connection, screen),

@@ -8,7 +8,7 @@ use clap::{CommandFactory as _, Parser as _};
 use escapement_client::client::Request;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
-use escapement_client::with_client;
+use escapement_client::with_node;
 use escapement_responses::List;
 use serde::de::IgnoredAny;
 
@@ -99,7 +99,7 @@ pub(super) fn disambiguate(command: Command, connection: &ConnectionOptions) -> 
     let listing = line.and_then(|line| CommandLine::try_parse_from(line).ok()?.command);
     let Some(listing @ (Command::OfNode(_) | Command::Cluster(_))) = listing else { return Ok(command) };
     let request = Request::get(["api", "scheduled-tasks", ""]).query("name", Some(&noun));
-    let tasks: List<IgnoredAny> = with_client(connection, async |client| client.fetch(&request).await)?;
+    let tasks: List<IgnoredAny> = with_node(connection, async |client| client.fetch(&request).await)?;
     Ok(if tasks.items.is_empty() { listing } else { command })
 }
 

@@ -11,6 +11,7 @@ use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
+use escapement_client::problem::{self, Subcode};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
     HostRequest, HostResponse, MESSAGE_BYTES_MAX, SyncRequest, SyncResponse,
@@ -48,7 +49,7 @@ pub(crate) enum RequestError {
     Unavailable(String),
     /// A node refused the request. Do not repeat it.
     #[error("{reason}")]
-    Refused { status: StatusCode, reason: String },
+    Refused { status: StatusCode, subcode: Option<Subcode>, reason: String },
 }
 
 #[derive(Deserialize)]
@@ -122,7 +123,10 @@ impl Nodes {
                             && !matches!(status.as_u16(), 408 | 429)
                             && code != "unknown_agent"
                         {
-                            return Err(RequestError::Refused { status, reason });
+                            let text = String::from_utf8_lossy(&body);
+                            let subcode =
+                                problem::Problem::read_with_subcode(status.as_u16(), &text).subcode();
+                            return Err(RequestError::Refused { status, subcode, reason });
                         }
                         reason
                     }
@@ -183,9 +187,7 @@ impl HttpCluster {
     async fn post_readable(&self, request: &HostRequest, turn: usize) -> Result<Response, RequestError> {
         if self.nodes.older_node.load(Ordering::Relaxed) != turn {
             match self.post(codec::encode(request)).await {
-                Err(RequestError::Refused { status: StatusCode::UNPROCESSABLE_ENTITY, reason })
-                    if reason.contains("format version") =>
-                {
+                Err(RequestError::Refused { subcode: Some(Subcode::UnknownFormat), .. }) => {
                     self.nodes.older_node.store(turn, Ordering::Relaxed);
                 }
                 sent => return sent,
@@ -202,7 +204,9 @@ impl HttpCluster {
 
     async fn send(&self, request: &HostRequest, turn: usize) -> Result<HostResponse, SyncError> {
         let response = self.post_readable(request, turn).await.map_err(|error| match error {
-            RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason } => SyncError::Rejected(reason),
+            RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason, .. } => {
+                SyncError::Rejected(reason)
+            }
             other => SyncError::Unavailable(other.to_string()),
         })?;
         let body = body_of(response, MESSAGE_BYTES_MAX).await.map_err(SyncError::Unavailable)?;

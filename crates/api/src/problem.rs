@@ -14,8 +14,9 @@ use actix_web::{HttpResponse, ResponseError};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::shard::ShardRejection;
 use escapement_formats::json::{JsonError, ValidationError};
-use escapement_responses::problem::FieldError;
-use escapement_security::TokenError;
+use escapement_responses::problem::{FieldError, Subcode};
+use escapement_security::grants::TASK_PERMISSIONS;
+use escapement_security::{Permission, TokenError};
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::ClusterError;
 use escapement_service::read_models::HistoryError;
@@ -35,6 +36,7 @@ const RETRY_AFTER_SECONDS: u64 = 1;
 pub struct Problem {
     pub status: StatusCode,
     code: &'static str,
+    subcode: Option<Subcode>,
     title: &'static str,
     detail: String,
     errors: Vec<FieldError>,
@@ -59,6 +61,10 @@ pub(crate) struct ProblemBody<'a> {
     detail: &'a str,
     /// The machine-readable error code.
     code: &'a str,
+    /// Distinguishes some errors that share a `code`. Later releases may add values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, nullable = false)]
+    subcode: Option<Subcode>,
     /// The id under which the node's log has more details.
     correlation_id: &'a str,
     /// The invalid fields.
@@ -76,6 +82,7 @@ impl Problem {
         Self {
             status,
             code,
+            subcode: None,
             title,
             detail,
             errors: Vec::new(),
@@ -251,6 +258,11 @@ impl Problem {
         &self.errors
     }
 
+    /// Adds the subcode that clients react to.
+    pub(crate) fn with_subcode(self, subcode: Subcode) -> Self {
+        Self { subcode: Some(subcode), ..self }
+    }
+
     /// Prefixes the pointers of the field errors.
     pub(crate) fn with_pointer_prefix(mut self, pointer: &str) -> Self {
         for error in &mut self.errors {
@@ -275,6 +287,7 @@ impl Problem {
             status: self.status.as_u16(),
             detail: &self.detail,
             code: self.code,
+            subcode: self.subcode,
             correlation_id,
             errors: &self.errors,
             execution_id: self.execution.as_ref().map(ToString::to_string),
@@ -331,7 +344,14 @@ impl From<ServiceError> for Problem {
     fn from(error: ServiceError) -> Self {
         let internal = || Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new());
         match error {
-            ServiceError::Denied(_) | ServiceError::Forbidden { .. } => Self::forbidden(error.to_string()),
+            ServiceError::Denied(denied) => {
+                Self::forbidden(denied.to_string()).with_subcode(match denied.permission {
+                    Permission::Read => Subcode::ReadPermissionRequired,
+                    other if TASK_PERMISSIONS.contains(&other) => Subcode::TaskPermissionRequired,
+                    _ => Subcode::PermissionRequired,
+                })
+            }
+            ServiceError::Forbidden { .. } => Self::forbidden(error.to_string()),
             ServiceError::NoSuchTask
             | ServiceError::NoSuchExecution
             | ServiceError::NoSuchRun
@@ -351,9 +371,11 @@ impl From<ServiceError> for Problem {
             ServiceError::Unprepared { reason } => {
                 Self::new(StatusCode::CONFLICT, "unprepared", "Not prepared", reason)
             }
-            ServiceError::NotTaken { .. } => {
-                Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
-            }
+            ServiceError::NotTaken { ref reason } => Self {
+                // The released variant has only a text, which this node wrote.
+                subcode: reason.contains("email.server").then_some(Subcode::MailServerSetting),
+                ..Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
+            },
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),
             ServiceError::Rejected(rejection) => rejection.into(),
             ServiceError::Approval(error) => error.into(),
@@ -412,7 +434,9 @@ impl From<ApprovalError> for Problem {
     fn from(error: ApprovalError) -> Self {
         let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, error.to_string());
         match error {
-            ApprovalError::RoleRequired { .. } => Self::forbidden(error.to_string()),
+            ApprovalError::RoleRequired { .. } => {
+                Self::forbidden(error.to_string()).with_subcode(Subcode::ApproverRoleRequired)
+            }
             ApprovalError::DigestMismatch => conflict("digest_mismatch", "Digest mismatch"),
             ApprovalError::Decided(_) => conflict("already_decided", "Already decided"),
         }

@@ -166,6 +166,7 @@ pub struct Client {
     address: Url,
     read_only: bool,
     checks_status: bool,
+    reads_subcodes: bool,
     correlation_id: Option<String>,
 }
 
@@ -211,6 +212,7 @@ impl Client {
             address: connection.address.clone(),
             read_only: connection.read_only,
             checks_status: false,
+            reads_subcodes: false,
             correlation_id: None,
         })
     }
@@ -219,6 +221,11 @@ impl Client {
     /// which the extra requests would disturb.
     pub(crate) fn with_status_checks(self) -> Self {
         Self { checks_status: true, ..self }
+    }
+
+    /// Reads errors with [`Problem::read_with_subcode`].
+    pub(crate) fn with_subcodes(self) -> Self {
+        Self { reads_subcodes: true, ..self }
     }
 
     /// Returns a client whose requests all have this correlation id.
@@ -286,9 +293,7 @@ impl Client {
             }
             let busy =
                 status == StatusCode::SERVICE_UNAVAILABLE && request.idempotent && retries < RETRIES_MAX;
-            let refused = Failure::Refused(Box::new(
-                Problem::read(status.as_u16(), &text(&body)).for_path(&request.path),
-            ));
+            let refused = self.refusal(request, status, &text(&body));
             let Some(wait) = wait.filter(|_| busy) else {
                 // A retry that had no effect says nothing about an earlier try whose outcome is unknown.
                 return Err(unknown_outcome.filter(|_| status.is_server_error()).unwrap_or(refused));
@@ -390,7 +395,12 @@ impl Client {
             return Ok(response);
         }
         let body = response.bytes().await.map_err(|error| self.failure(&error))?;
-        Err(Failure::Refused(Box::new(Problem::read(status.as_u16(), &text(&body)).for_path(&request.path))))
+        Err(self.refusal(request, status, &text(&body)))
+    }
+
+    fn refusal(&self, request: &Request, status: StatusCode, body: &str) -> Failure {
+        let read = if self.reads_subcodes { Problem::read_with_subcode } else { Problem::read };
+        Failure::Refused(Box::new(read(status.as_u16(), body).for_path(&request.path)))
     }
 
     fn builder(&self, request: &Request) -> Result<reqwest::RequestBuilder, Failure> {

@@ -61,7 +61,7 @@ pub struct ConnectionOptions {
     /// Output format
     #[arg(short, long, global = true, value_enum, value_name = "FORMAT", default_value_t)]
     pub output: Format,
-    /// Print only ids, one per line
+    /// Print only ids, one per line; for a new token, its secret
     #[arg(short, long, global = true, conflicts_with = "output")]
     pub quiet: bool,
     /// Omit the header line of lists

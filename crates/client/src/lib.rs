@@ -45,7 +45,17 @@ use self::client::Client;
 use self::connection::ConnectionOptions;
 use self::failure::Failure;
 
-/// Runs `work` with a client for the selected node.
+/// Runs a command's `work` with a client for the selected node.
+#[doc(hidden)]
+pub fn with_node<T>(
+    options: &ConnectionOptions,
+    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let connection = options.resolve()?;
+    runtime()?.block_on(async { work(Client::new(&connection)?.with_status_checks().with_subcodes()).await })
+}
+
+/// Like [`with_node`], but errors keep their released `code` and lose their subcode.
 #[doc(hidden)]
 pub fn with_client<T>(
     options: &ConnectionOptions,

@@ -6,6 +6,35 @@ use escapement_formats::json::ValidationError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Distinguishes errors that share a released `code`. No subcode has the name of a code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Subcode {
+    /// The caller lacks `tasks.read`.
+    ReadPermissionRequired,
+    /// The caller lacks another permission that a grant can give.
+    TaskPermissionRequired,
+    /// The caller lacks a permission that no grant gives.
+    PermissionRequired,
+    /// The caller lacks the role that an approval names.
+    ApproverRoleRequired,
+    /// The approver requested the run.
+    OwnRequest,
+    /// The request exceeds the limits of its API key.
+    LimitedKey,
+    /// The notification has no such open incident.
+    NoSuchIncident,
+    /// The notification has no such undelivered message.
+    NoSuchMessage,
+    /// The node has no configuration file to reload.
+    NoConfigurationFile,
+    /// The node cannot read the format version of an agent's request.
+    UnknownFormat,
+    /// A delivery failed because of `email.server`.
+    MailServerSetting,
+}
+
 /// A validation error for one field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FieldError {

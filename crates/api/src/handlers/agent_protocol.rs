@@ -10,10 +10,11 @@ use actix_web::web::Data;
 use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_domain::agent::AgentRejection;
 use escapement_domain::agent::protocol::{HostRequest, MESSAGE_BYTES_MAX};
-use escapement_domain::codec;
+use escapement_domain::codec::{self, CodecError};
 use escapement_domain::response::Rejection;
 use escapement_executor::InputArtifact;
 use escapement_formats::json::ValidationError;
+use escapement_responses::problem::Subcode;
 use escapement_security::TokenError;
 use escapement_security::agent_credentials::AgentKey;
 use escapement_service::ServiceError;
@@ -137,7 +138,12 @@ pub(crate) async fn sync(request: HttpRequest, shared: Data<Shared>, body: Conte
     // The request may be held for long.
     drop(body);
     let message = decoded.map_err(|error| {
-        Problem::invalid(vec![ValidationError { pointer: String::new(), detail: error.to_string() }])
+        let problem =
+            Problem::invalid(vec![ValidationError { pointer: String::new(), detail: error.to_string() }]);
+        match error {
+            CodecError::UnknownVersion { .. } => problem.with_subcode(Subcode::UnknownFormat),
+            _ => problem,
+        }
     })?;
     match shared.service.agent_service().exchange_as(&agent, message).await {
         Ok(response) => {

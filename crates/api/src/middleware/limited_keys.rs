@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 use actix_web::HttpRequest;
 use escapement_domain::security::KeyLimits;
 use escapement_formats::json::{nearest, shown};
+use escapement_responses::problem::Subcode;
 use escapement_security::Principal;
 use escapement_service::{Caller, Consistency, Service};
 
@@ -45,7 +46,8 @@ pub(crate) async fn check(
     if scope == Scope::UnlimitedKeysOnly {
         return Err(Problem::forbidden(format!(
             "this API key is limited, and a limited key cannot call {operation}"
-        )));
+        ))
+        .with_subcode(Subcode::LimitedKey));
     }
     if !is_named {
         return Err(refused(&limits, operation));
@@ -87,4 +89,5 @@ fn refused(limits: &KeyLimits, name: &str) -> Problem {
         "this API key is limited to {}: that does not include {name}",
         parts.join(" and ")
     ))
+    .with_subcode(Subcode::LimitedKey)
 }

@@ -9,6 +9,7 @@ use escapement_domain::response::Rejection;
 use escapement_domain::shard::ShardRejection;
 use escapement_domain::timer::TimerRejection;
 use escapement_domain::workflow::WorkflowRejection;
+use escapement_responses::problem::Subcode;
 
 use super::Problem;
 
@@ -31,11 +32,12 @@ impl From<Rejection> for Problem {
             | Rejection::NoSuchLegalHold { .. }
             | Rejection::Hook(HookRejection::NoSuchHook, _)
             | Rejection::NoSuchAlert { .. }
-            | Rejection::NoSuchProblem { .. }
-            | Rejection::NoSuchIncident { .. }
-            | Rejection::NoSuchMessage { .. }
             | Rejection::NoSuchTenant { .. }
             | Rejection::NoSuchLimit => Self::not_found(detail),
+            Rejection::NoSuchProblem { .. } | Rejection::NoSuchIncident { .. } => {
+                Self::not_found(detail).with_subcode(Subcode::NoSuchIncident)
+            }
+            Rejection::NoSuchMessage { .. } => Self::not_found(detail).with_subcode(Subcode::NoSuchMessage),
             Rejection::ApiKeyExists { .. } => conflict("api_key_exists", "API key exists"),
             Rejection::PoolInUse { .. } => conflict("pool_in_use", "Pool in use"),
             Rejection::PoolTooSmall { .. } => unprocessable("pool_too_small", "Pool too small"),
@@ -58,7 +60,7 @@ impl From<Rejection> for Problem {
             Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
             Rejection::Workflow(rejection, _) => match rejection {
                 WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),
-                WorkflowRejection::OwnRequest => Self::forbidden(&*detail),
+                WorkflowRejection::OwnRequest => Self::forbidden(&*detail).with_subcode(Subcode::OwnRequest),
                 WorkflowRejection::StepRetry | WorkflowRejection::CalledRetry(..) => {
                     conflict("wrong_status", "Wrong status")
                 }

@@ -13,7 +13,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_client::{system, with_client};
+use escapement_client::{system, with_node};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration::{LenientDuration, parse_with_months};
 use escapement_formats::json::unknown_name_error;
@@ -44,7 +44,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   escapement token create --name patching --role operator --host-label role=web
   escapement token create --name deploy --role editor --operation apply_tasks,plan_task_by_name,get_task_by_name
 
-A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, acts as `key:NAME`, and stops working when it is revoked. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
+A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, also with --quiet. It acts as `key:NAME`, and stops working when it is revoked. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
 
 /// Commands on tokens.
 #[derive(Debug, Subcommand)]
@@ -181,7 +181,7 @@ impl TokenCommand {
                     body["calls"] = json!(calls);
                 }
                 let body = body.to_string();
-                let response = with_client(connection, async |client| {
+                let response = with_node(connection, async |client| {
                     client.execute(&Request::post(["api", "api-keys"]).body(body)).await
                 })?;
                 note("this key is shown once: store it now");
@@ -191,14 +191,13 @@ impl TokenCommand {
                 screen.response(&response, |created: &NewApiKey, _| format!("{}\n", created.token))
             }
             Self::List(options) => {
-                let listed = with_client(connection, async |client| {
-                    client.execute(&options.request("api-keys")).await
-                })?;
+                let listed =
+                    with_node(connection, async |client| client.execute(&options.request("api-keys")).await)?;
                 screen.list(&listed, table)
             }
             Self::Revoke(revocation) => {
                 let (request, description) = revocation.request()?;
-                with_client(connection, async |client| client.execute(&request).await)?;
+                with_node(connection, async |client| client.execute(&request).await)?;
                 note(&format!("revoked {description}"));
                 Ok(())
             }

@@ -20,7 +20,7 @@ const TOKEN_EXAMPLES: &str = "Examples:
   escapement agent token --label role=web --expires 1h --uses 50
   escapement agent token --name db-1
 
-The token is shown once. It fixes the tenant and the labels of the agents that join with it. A name that another agent had, or that a task selects, needs a token with that name. An agent needs it only for its first start.";
+The token is shown once, also with --quiet. It fixes the tenant and the labels of the agents that join with it. A name that another agent had, or that a task selects, needs a token with that name. An agent needs it only for its first start.";
 
 const LABEL_EXAMPLES: &str = "Examples:
   escapement agent label web-1 role=web zone=b

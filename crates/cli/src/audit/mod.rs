@@ -20,7 +20,7 @@ use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::table::{Narrow, Sheet, Table};
-use escapement_client::with_client;
+use escapement_client::with_node;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
@@ -237,7 +237,7 @@ impl AuditCommand {
             }
             Self::Checkpoint { tenant } => {
                 let checkpoint =
-                    with_client(connection, async |client| sign(&client, tenant.as_deref()).await)?;
+                    with_node(connection, async |client| sign(&client, tenant.as_deref()).await)?;
                 screen.line(checkpoint.get())
             }
             Self::Prove { event, tenant, checkpoint, source } => {
@@ -248,7 +248,7 @@ impl AuditCommand {
                         return Err(Failure::Usage("with --data or --tenant, give the event's `seq`".into()));
                     }
                     Err(_) => {
-                        with_client(connection, async |client| proof::last_event_of(&event, &client).await)?
+                        with_node(connection, async |client| proof::last_event_of(&event, &client).await)?
                     }
                 };
                 let tenant = tenant.as_deref();
@@ -258,7 +258,7 @@ impl AuditCommand {
                         let problem = "--data requires --checkpoint: only a running node can sign one";
                         return Err(Failure::Usage(problem.into()));
                     }
-                    (None, None) => with_client(connection, async |client| sign(&client, tenant).await)?,
+                    (None, None) => with_node(connection, async |client| sign(&client, tenant).await)?,
                 };
                 let archive =
                     source.archive(connection, tenant.map_or(FetchScope::Visible, FetchScope::Tenant))?;
@@ -292,7 +292,7 @@ impl ExportOptions {
             None => {
                 let events = Events { tenant, task, from, to };
                 let count =
-                    with_client(connection, async |client| events.export(&client, format, screen).await)?;
+                    with_node(connection, async |client| events.export(&client, format, screen).await)?;
                 note(&format!("{count} events"));
             }
         }
@@ -313,7 +313,7 @@ impl FiresOptions {
                 &node,
                 escapement_audit::fires::FiresOptions { range, tenant, task },
             )?,
-            None => with_client(connection, async |client| {
+            None => with_node(connection, async |client| {
                 FireReconciliation::fetch(&client, range, tenant, task).await
             })?,
         };
@@ -332,7 +332,7 @@ impl DataSource {
         match (task.to_string().parse(), &self.data) {
             (Ok(id), _) => Ok(Some(id)),
             (Err(_), Some(_)) => Err(Failure::Usage("with --data, --task must be the task's full id".into())),
-            (Err(_), None) => with_client(connection, async |client| task.find(&client).await).map(Some),
+            (Err(_), None) => with_node(connection, async |client| task.find(&client).await).map(Some),
         }
     }
 
@@ -340,7 +340,7 @@ impl DataSource {
     fn archive(&self, connection: &ConnectionOptions, scope: FetchScope<'_>) -> Result<Archive, Failure> {
         match self.stopped()? {
             Some(node) => Ok(node),
-            None => with_client(connection, async |client| fetch(&client, scope).await),
+            None => with_node(connection, async |client| fetch(&client, scope).await),
         }
     }
 

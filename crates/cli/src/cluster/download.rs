@@ -46,7 +46,7 @@ pub async fn download(
         let chunk = match chunk {
             Ok(Some(chunk)) => chunk,
             Ok(None) => break,
-            Err(error) => return Err(interrupted(damage(client).await.unwrap_or_else(|| error.to_string()))),
+            Err(error) => return Err(interrupted(format!("{error}{}", warnings(client).await))),
         };
         file.write_all(&chunk).map_err(|error| Failure::file("write", path, &error))?;
         bytes += chunk.len() as u64;
@@ -54,11 +54,9 @@ pub async fn download(
     Ok(bytes)
 }
 
-/// The cluster's warnings about damaged files. An interrupted response cannot carry its reason.
-async fn damage(client: &Client) -> Option<String> {
+/// The cluster's warnings, such as damaged files, a line each. An interrupted response cannot carry its reason.
+async fn warnings(client: &Client) -> String {
     let status = Request::get(["api", "cluster", "status"]).query("consistency", Some("local"));
-    let status: Cluster = client.fetch(&status).await.ok()?;
-    let warnings = status.warnings.iter().map(String::as_str);
-    let damaged: Vec<&str> = warnings.filter(|warning| warning.contains(" is damaged (")).collect();
-    (!damaged.is_empty()).then(|| damaged.join("; "))
+    let Ok(status) = client.fetch::<Cluster>(&status).await else { return String::new() };
+    status.warnings.iter().map(|warning| format!("\n  warning: {warning}")).collect()
 }

@@ -61,12 +61,9 @@ impl ExecutionRef {
         if let Some(id) = specific(&self.0, client).await? {
             return Ok(id);
         }
-        let task = self.0.find(client).await.map_err(|failure| {
-            match failure.to_string().contains("there is no task") {
-                true => Failure::stopped(format!("`{}` is neither an execution nor a task", visible(&text)))
-                    .advise("use an id from `escapement execution list`, TASK#NUMBER or a task's name"),
-                false => failure,
-            }
+        let task = self.0.try_find(client).await?.ok_or_else(|| {
+            Failure::stopped(format!("`{}` is neither an execution nor a task", visible(&text)))
+                .advise("use an id from `escapement execution list`, TASK#NUMBER or a task's name")
         })?;
         let request = list().query("task_id", Some(task)).query("limit", Some(RECENT_EXECUTIONS));
         let mut recent = client.fetch::<List<Execution>>(&request).await?.items;

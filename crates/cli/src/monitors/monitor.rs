@@ -7,7 +7,7 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, visible};
-use escapement_client::with_client;
+use escapement_client::with_node;
 use escapement_client::zone::Zone;
 use escapement_domain::monitor::MonitorState;
 use escapement_domain::words::Words as _;
@@ -81,7 +81,7 @@ impl MonitorCommand {
     pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Run(job) => job.run(connection),
-            Self::Query(query) => with_client(connection, async |client| query.run(&client, screen).await),
+            Self::Query(query) => with_node(connection, async |client| query.run(&client, screen).await),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
+use escapement_client::problem::Subcode;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
@@ -173,16 +174,15 @@ impl NotificationName {
     }
 
     /// If an incident or a message was not found, points to the subcommand that lists them.
-    fn advise(&self, failure: Failure, subcommand: &str) -> Failure {
-        // A missing notification has the same code, and the general advice fits it.
-        let is_about_part = |reason: &str| reason.contains("the notification has no");
-        match failure {
-            Failure::Refused(problem) if is_about_part(&problem.reason()) => Failure::stopped(
-                problem.reason(),
-            )
-            .advise(format!("see what exists with `escapement notification {subcommand} {}`", self.name)),
-            other => other,
-        }
+    fn advise(&self, failure: Failure) -> Failure {
+        let Failure::Refused(problem) = &failure else { return failure };
+        let subcommand = match problem.subcode() {
+            Some(Subcode::NoSuchIncident) => "show",
+            Some(Subcode::NoSuchMessage) => "undelivered",
+            _ => return failure,
+        };
+        Failure::stopped(problem.reason())
+            .advise(format!("see what exists with `escapement notification {subcommand} {}`", self.name))
     }
 
     /// Reads the notification to word a confirmation. A key may be allowed to change it but not to read it.
@@ -226,8 +226,7 @@ impl NotificationName {
         let number = message.map(|number| number.to_string());
         let path = self.subpath("undelivered").into_iter().chain(number.as_deref()).chain([verb]);
         let request = Request::post(path).with_fresh_key()?;
-        let response =
-            client.execute(&request).await.map_err(|failure| self.advise(failure, "undelivered"))?;
+        let response = client.execute(&request).await.map_err(|failure| self.advise(failure))?;
         let what =
             message.map_or_else(|| "all undelivered messages".into(), |number| format!("message {number}"));
         let line = match action {
@@ -308,7 +307,7 @@ impl NotificationCommand {
                 let path = ["api", "notifications", &notification.name, collection, &id, "acknowledge"];
                 let request = Request::post(path).with_fresh_key()?.json(&Acknowledgement { until })?;
                 let response = client.execute(&request).await;
-                screen.response(&response.map_err(|failure| notification.advise(failure, "show"))?, show)
+                screen.response(&response.map_err(|failure| notification.advise(failure))?, show)
             }
             Self::Undelivered { notification, page } => {
                 let request = page.page(Request::get(notification.subpath("undelivered")));

@@ -9,7 +9,7 @@ use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::{Narrow, Table};
-use escapement_client::{system, with_client};
+use escapement_client::{system, with_node};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{
@@ -118,7 +118,7 @@ impl ScheduleCommand {
             Self::Preview(options) => options.run(screen),
             Self::Check { file } => vectors::check(&file, screen),
             Self::Forecast(options) => {
-                with_client(connection, async |client| options.run(&client, screen).await)
+                with_node(connection, async |client| options.run(&client, screen).await)
             }
         }
     }

@@ -11,7 +11,7 @@ use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_client::{system, with_client};
+use escapement_client::{system, with_node};
 use escapement_documents::import::{
     Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
     convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, convert_systemd,
@@ -250,7 +250,7 @@ impl ImportCommand {
             let tasks: Vec<Value> = conversion.tasks.into_iter().map(|task| task.definition).collect();
             return print_document(&tasks, &conversion.notifications, screen);
         }
-        with_client(connection, async |client| {
+        with_node(connection, async |client| {
             let present = present_tasks(&client).await?;
             let scope = ImportScope { format: self.format(), prefix, labels: &source.label };
             let is_piped = source.file.iter().any(|path| path == Path::new(STANDARD_INPUT));

@@ -39,8 +39,23 @@ impl TaskRef {
     /// # Errors
     /// [`Failure`] if no task or several tasks match.
     pub(crate) async fn find(&self, client: &Client) -> Result<TaskId, Failure> {
-        if let Ok(id) = self.0.parse() {
+        if let Some(id) = self.try_find(client).await? {
             return Ok(id);
+        }
+        let none = Failure::stopped(format!("there is no task `{}`", visible(&self.0)));
+        // As in `get tasks`, which lists them in other tools.
+        Err(none.advise(match self.0.as_str() {
+            "tasks" | "jobs" | "cronjobs" => "`escapement task list` lists the tasks",
+            "executions" | "runs" => "`escapement execution list` lists the executions",
+            "nodes" => "`escapement cluster status` lists the nodes",
+            _ => "`escapement task list --search TEXT` finds tasks by a part of their names",
+        }))
+    }
+
+    /// Like [`TaskRef::find`], but returns `None` if no task matches.
+    pub(crate) async fn try_find(&self, client: &Client) -> Result<Option<TaskId>, Failure> {
+        if let Ok(id) = self.0.parse() {
+            return Ok(Some(id));
         }
         let is_part = self.0.len() >= PART_CHARS_MIN
             && self.0.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
@@ -51,18 +66,11 @@ impl TaskRef {
             let page: List<Task> = client.fetch(&request).await?;
             match page.items.as_slice() {
                 [] => {}
-                [only] => return id_of(only),
+                [only] => return id_of(only).map(Some),
                 several => return Err(self.ambiguous(several)),
             }
         }
-        let none = Failure::stopped(format!("there is no task `{}`", visible(&self.0)));
-        // As in `get tasks`, which lists them in other tools.
-        Err(none.advise(match self.0.as_str() {
-            "tasks" | "jobs" | "cronjobs" => "`escapement task list` lists the tasks",
-            "executions" | "runs" => "`escapement execution list` lists the executions",
-            "nodes" => "`escapement cluster status` lists the nodes",
-            _ => "`escapement task list --search TEXT` finds tasks by a part of their names",
-        }))
+        Ok(None)
     }
 
     fn ambiguous(&self, tasks: &[Task]) -> Failure {

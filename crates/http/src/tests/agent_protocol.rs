@@ -1,6 +1,7 @@
 //! Joining, and what an agent's key opens.
 
 use actix_web::http::Method;
+use escapement_domain::codec::VERSION;
 use escapement_security::agent_credentials::AgentKey;
 use serde_json::json;
 
@@ -47,4 +48,16 @@ async fn an_agent_key_opens_only_the_agent_routes_and_only_until_it_is_revoked()
     assert_eq!(status(&api, Method::GET, INPUTS, &key("web-1", "other")).await, 401);
     assert!(api.send_as_admin(ApiRequest::of(Method::DELETE, "/api/agents/web-1")).await.status < 300);
     assert_eq!(status(&api, Method::GET, INPUTS, &web).await, 401);
+}
+
+#[actix_web::test]
+async fn a_request_in_a_newer_format_differs_from_a_malformed_one() {
+    let api = Api::start_with(None);
+    let web = key("web-1", "one");
+    join(&api, &single_use_token(&api).await, &web).await.expect(200);
+
+    let sync =
+        |version| ApiRequest::of(Method::POST, "/api/agent/sync").token(&web.expose()).bytes(vec![version]);
+    api.send(sync(VERSION + 1)).await.subcode(422, "invalid", "unknown_format");
+    assert_eq!(api.send(sync(VERSION)).await.expect(422).get("subcode"), None);
 }

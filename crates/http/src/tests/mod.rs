@@ -31,10 +31,12 @@ mod publications;
 mod revocation;
 mod rights;
 mod runs;
+mod scenarios;
 mod security;
 mod server;
 mod skipped_steps;
 mod statistics;
+mod subcodes;
 mod tasks;
 
 use std::num::NonZeroU32;
@@ -247,6 +249,13 @@ impl Reply {
     pub(crate) fn expect(&self, status: u16) -> Value {
         assert_eq!(self.status, status, "{}", self.text);
         if self.text.is_empty() { Value::Null } else { serde_json::from_str(&self.text).expect("JSON") }
+    }
+
+    /// Asserts a problem response with a subcode.
+    #[track_caller]
+    pub(crate) fn subcode(&self, status: u16, code: &str, subcode: &str) {
+        self.problem(status, code);
+        assert_eq!(self.expect(status)["subcode"], subcode, "{}", self.text);
     }
 
     /// Asserts a problem response and returns the pointers of its field errors.

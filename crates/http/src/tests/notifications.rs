@@ -47,8 +47,10 @@ async fn a_rejected_notification_reports_the_reason() {
     api.send_as_admin(put(&json!({ "channel": { "type": "email", "to": "ops@example.com" } })))
         .await
         .expect(201);
-    *api.node.messages.refuses.lock() = Some("no mail server is configured");
-    api.send_as_admin(ApiRequest::of(Method::POST, "/api/notifications/on-call/test"))
-        .await
-        .problem(502, "not_taken");
+    *api.node.messages.refuses.lock() = Some("no mail server is configured: set email.server");
+    api.send_as_admin(ApiRequest::of(Method::POST, "/api/notifications/on-call/test")).await.subcode(
+        502,
+        "not_taken",
+        "mail_server_setting",
+    );
 }

@@ -22,9 +22,9 @@ fn workflow(trigger: &Value, steps: Value) -> Value {
     with(json!({ "name": "flow", "trigger": trigger }), json!({ "steps": steps }))
 }
 
-async fn approve(api: &Api, token: &str) -> u16 {
+async fn approve(api: &Api, token: &str) -> Reply {
     let approval = text(&items(&api.get("/api/approvals").await.expect(200))[0], "id");
-    post(api, token, &format!("/api/executions/{approval}/approve"), &json!({})).await.status
+    post(api, token, &format!("/api/executions/{approval}/approve"), &json!({})).await
 }
 
 fn on_hosts(role: &str) -> Value {
@@ -78,13 +78,22 @@ async fn for_an_approval_a_key_counts_as_the_person_who_created_it() {
     let approval = json!({ "approve": { "approval": { "role": "tasks.read", "not_requester": true } } });
     let task = api.create(workflow(&json!({ "type": "manual" }), approval)).await;
     start(&api, &api.token("requester", "acme", &holder), &task).await.expect(202);
+    approve(&api, &api.token("other", "acme", &[Role::Admin])).await.subcode(
+        403,
+        "forbidden",
+        "approver_role_required",
+    );
     assert_eq!(
-        approve(&api, &key_of("other", &[Role::Admin]).await).await,
+        approve(&api, &key_of("other", &[Role::Admin]).await).await.status,
         403,
         "its creator lacks the role"
     );
-    assert_eq!(approve(&api, &key_of("requester", &holder).await).await, 403, "its creator started the run");
-    assert_eq!(approve(&api, &key_of("holder", &holder).await).await, 200);
+    assert_eq!(
+        approve(&api, &key_of("requester", &holder).await).await.status,
+        403,
+        "its creator started the run"
+    );
+    assert_eq!(approve(&api, &key_of("holder", &holder).await).await.status, 200);
 }
 
 #[actix_web::test]
@@ -100,7 +109,8 @@ async fn moving_an_occurrence_is_requesting_it() {
     assert!(moved.status < 300, "{}", moved.text);
     api.node.advance(5_000);
     api.node.settle();
-    assert_eq!((approve(&api, &mover).await, approve(&api, &other).await), (403, 200));
+    approve(&api, &mover).await.subcode(403, "forbidden", "own_request");
+    approve(&api, &other).await.expect(200);
 }
 
 #[actix_web::test]

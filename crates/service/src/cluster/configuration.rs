@@ -80,6 +80,11 @@ impl<'a> ClusterService<'a> {
         Ok(())
     }
 
+    /// Whether this node has a configuration file that it can reload.
+    pub fn can_reload(self) -> bool {
+        self.deps.configuration.is_some()
+    }
+
     /// The warnings for the response to a reload.
     pub fn reload_warnings(self) -> Vec<String> {
         self.deps

@@ -7,6 +7,7 @@ use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, web};
 use escapement_domain::identifier::NodeId;
 use escapement_responses::cluster::{Cluster, ReloadedConfiguration};
+use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;
 use escapement_service::ServiceError;
 use escapement_service::cluster::input::{NewNode, Successor, new_node, successor};
@@ -151,7 +152,13 @@ pub(crate) async fn reload_configuration(call: Call, body: Content) -> HandlerRe
     let service = call.service.clone();
     let caller = call.writer(None)?;
     let reloaded = web::block(move || service.cluster_service().reload_configuration(&caller)).await;
-    let reloaded = reloaded.map_err(|error| ServiceError::Broken { detail: error.to_string() })??;
+    let reloaded = reloaded.map_err(|error| ServiceError::Broken { detail: error.to_string() })?;
+    let reloaded = reloaded.map_err(|error| match error {
+        ServiceError::Cluster(_) if !call.service.cluster_service().can_reload() => {
+            Problem::from(error).with_subcode(Subcode::NoConfigurationFile)
+        }
+        _ => error.into(),
+    })?;
     Ok(HttpResponse::Ok()
         .json(ReloadedConfiguration::new(reloaded, call.service.cluster_service().reload_warnings())))
 }

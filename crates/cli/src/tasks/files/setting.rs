@@ -8,6 +8,7 @@ use std::fmt;
 
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
+use escapement_client::problem::Subcode;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
@@ -94,9 +95,7 @@ impl SettingKind {
     /// Fetches the tenant's settings of this kind. `alternative` is advice for a limited API key, which may not.
     pub(crate) async fn fetch(self, client: &Client, alternative: &str) -> Result<Vec<Setting>, Failure> {
         let items: Vec<Value> = match client.fetch_all(&Request::get(["api", self.list()])).await {
-            Err(Failure::Refused(problem))
-                if problem.status == 403 && problem.detail.contains("is limited to") =>
-            {
+            Err(Failure::Refused(problem)) if problem.subcode() == Some(Subcode::LimitedKey) => {
                 return Err(Failure::stopped(problem.reason())
                     .advise(format!("{alternative}, or use an API key without limits")));
             }

@@ -1,0 +1,43 @@
+//! Subcodes distinguish the errors that clients react to, beside the released codes.
+
+use actix_web::http::Method;
+use serde_json::json;
+
+use super::{Api, ApiRequest};
+
+#[actix_web::test]
+async fn a_refusal_says_which_kind_of_access_is_missing() {
+    let api = Api::start_with(None);
+    let without_access = api.key("secrets", json!({ "roles": ["secrets.manage"] })).await;
+    let limited = api.key("limited", json!({ "labels": { "team": "qa" } })).await;
+
+    for (key, method, path, subcode) in [
+        (&without_access, Method::GET, "/api/scheduled-tasks", "read_permission_required"),
+        (&without_access, Method::POST, "/api/scheduled-tasks", "task_permission_required"),
+        (&without_access, Method::GET, "/api/api-keys", "permission_required"),
+        (&limited, Method::GET, "/api/notifications", "limited_key"),
+        (&limited, Method::POST, "/api/api-keys", "limited_key"),
+    ] {
+        api.send(ApiRequest::of(method, path).token(key)).await.subcode(403, "forbidden", subcode);
+    }
+}
+
+#[actix_web::test]
+async fn a_missing_part_of_a_notification_differs_from_a_missing_notification() {
+    let api = Api::start_with(None);
+    let post = async |path: &str| {
+        api.send_as_admin(ApiRequest::of(Method::POST, &format!("/api/notifications/ops/{path}"))).await
+    };
+    assert_eq!(post("incidents/7/acknowledge").await.expect(404).get("subcode"), None);
+
+    let mail = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&mail)).await.expect(201);
+    post("incidents/7/acknowledge").await.subcode(404, "not_found", "no_such_incident");
+    post("undelivered/7/discard").await.subcode(404, "not_found", "no_such_message");
+}
+
+#[actix_web::test]
+async fn a_node_without_a_configuration_file_has_nothing_to_reload() {
+    let reload = ApiRequest::of(Method::POST, "/api/cluster/configuration/reload");
+    Api::start().send_as_admin(reload).await.subcode(409, "refused", "no_configuration_file");
+}
