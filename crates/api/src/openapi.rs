@@ -8,6 +8,7 @@ mod permissions;
 mod tasks_schema;
 mod workflow_steps;
 
+use serde_json::{Value, json};
 pub use tasks_schema::tasks_schema;
 use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::schema::Discriminator;
@@ -54,7 +55,22 @@ pub(crate) fn served() -> String {
     let mut document = serde_json::to_value(Document::openapi()).unwrap_or_default();
     legacy_fields::add_to(&mut document["components"]["schemas"]);
     workflow_steps::forbid_nesting(&mut document["components"]["schemas"]);
+    add_released_names(&mut document["components"]["schemas"]);
     document.to_string()
+}
+
+/// Adds the released schemas that no operation refers to, because generated clients export each as a type.
+fn add_released_names(schemas: &mut Value) {
+    schemas["List_AgentInput"] = json!({
+        "type": "object",
+        "description": "`AgentInputs` without its links.",
+        "deprecated": true,
+        "properties": {
+            "items": { "type": "array", "items": schemas["AgentInput"], "description": "The files." },
+            "next_cursor": schemas["AgentInputs"]["properties"]["next_cursor"],
+        },
+        "required": ["items"],
+    });
 }
 
 /// The operations of the route table, with their schemas.

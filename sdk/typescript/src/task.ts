@@ -45,7 +45,11 @@ export interface WriteOptions {
 export type CancelResult = { status: "cancelled" } | { status: "fired"; executionId: string } | { status: "unknown" };
 
 /** Methods throw `TypeError` for invalid parameters, and `ApiError` with the code `not_found` before `app.sync()`. */
-export class Task<Input extends object = object, Result = unknown> {
+export class Task<
+  Input extends object = object,
+  // `Result` is invariant, so with `unknown` a declared task would not be a `Task<Input>`.
+  Result = any,
+> {
   /** The name in the cluster: `APP.TASK`. */
   readonly name: string;
   /** Saves a request per start. It belongs to one cluster, since a test can replace that. */

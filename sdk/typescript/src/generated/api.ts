@@ -5656,6 +5656,23 @@ export interface components {
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
         };
+        /**
+         * @deprecated
+         * @description `AgentInputs` without its links.
+         */
+        List_AgentInput: {
+            /** @description The files. */
+            items: {
+                /** @description Whether it is executable. */
+                executable: boolean;
+                /** @description Whether the program starts without it if it is unavailable. */
+                optional: boolean;
+                /** @description Its path below `ESCAPEMENT_ARTIFACTS`. */
+                path: string;
+            }[];
+            /** @description Always null. */
+            next_cursor?: string | null;
+        };
         /** @description A page of a list. */
         List_Alert: {
             /** @description The items on this page. */
@@ -7441,6 +7458,8 @@ export interface components {
              * @description The HTTP status.
              */
             status: number;
+            /** @description Distinguishes some errors that share a `code`. Later releases may add values. */
+            subcode?: string;
             /** @description A short summary of the problem type. */
             title: string;
             /** @description A URI that identifies the problem type. */
